@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -30,7 +31,12 @@ func (o *Object) Unserved() string {
 
 // Lossy reports whether Decode drops fields of the stored protobuf, as those of a newer Kubernetes. Fields
 // that are zero or empty do not count: API servers also write those that are not set.
-func (o *Object) Lossy() bool {
+func (o *Object) Lossy() bool { return o.isLossy(true) }
+
+// LossyWithoutStatus is Lossy for a caller that drops the object's status.
+func (o *Object) LossyWithoutStatus() bool { return o.isLossy(false) }
+
+func (o *Object) isLossy(withStatus bool) bool {
 	c, err := o.content()
 	if err != nil || c.message == nil {
 		return false
@@ -40,7 +46,20 @@ func (o *Object) Lossy() bool {
 		return false
 	}
 	kept, err := m.Marshal()
+	if status := statusField(m); !withStatus && status != 0 {
+		// dropsFields compares the first of equal fields, so the stored status is compared with itself.
+		stored := protowire.AppendBytes(protowire.AppendTag(nil, status, protowire.BytesType), fieldOf(c.message, status))
+		kept = append(stored, kept...)
+	}
 	return err == nil && dropsFields(c.message, kept, maxNesting)
+}
+
+// statusField returns 0 for a type without a status. A tag has the form "bytes,3,opt,name=status".
+func statusField(m Message) protowire.Number {
+	field, _ := reflect.TypeOf(m).Elem().FieldByName("Status")
+	var number protowire.Number
+	_, _ = fmt.Sscanf(field.Tag.Get("protobuf"), "bytes,%d", &number) // a missing field has no tag
+	return number
 }
 
 // maxNesting is above the depth of all built-in types. A string can look like a message of any depth.

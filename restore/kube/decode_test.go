@@ -172,11 +172,16 @@ func TestLossy(t *testing.T) {
 		"new field":     {unknown, true},
 		"in container":  {field(2, field(2, field(1, []byte("web"))), field(2, unknown)), true},
 		"new but empty": {field(2, field(999)), false},
+		"in status":     {field(3, field(2, unknown)), true},
+		"in both":       {slices.Concat(field(2, unknown), field(3, unknown)), true},
 	} {
 		value := kubetest.Envelope("v1", "Pod", slices.Concat(metadata, c.rest))
 		o := objectAt("/registry/pods/n1/a", value, nil)
 		if _, err := o.Decode(); err != nil || o.Lossy() != c.want {
 			t.Errorf("%s: lossy: %v, %v", name, o.Lossy(), err)
+		}
+		if got := o.LossyWithoutStatus(); got != (c.want && name != "in status") {
+			t.Errorf("%s: lossy without its status: %v", name, got)
 		}
 	}
 }

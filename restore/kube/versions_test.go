@@ -65,6 +65,29 @@ func TestStoredVersions(t *testing.T) {
 	}
 }
 
+// TestVersionsAround137: the types that 1.37 has added or made stable decode in the version that is stored.
+func TestVersionsAround137(t *testing.T) {
+	for row := range strings.Lines(`certificates.k8s.io ClusterTrustBundle clustertrustbundles/a v1 v1beta1
+		certificates.k8s.io PodCertificateRequest podcertificaterequests/n1/a v1 v1beta1
+		resource.k8s.io DeviceTaintRule devicetaintrules/a v1 v1beta2
+		storagemigration.k8s.io StorageVersionMigration storageversionmigrations/a v1 v1beta1
+		scheduling.k8s.io Workload workloads/n1/a v1beta1 v1alpha3 v1alpha2 v1alpha1
+		scheduling.k8s.io CompositePodGroup compositepodgroups/n1/a v1alpha3
+		lifecycle.k8s.io EvictionRequest evictionrequests/n1/a v1alpha1`) {
+		words, meta := strings.Fields(row), field(1, field(1, []byte("a")))
+		if strings.Contains(words[2], "/n1/") {
+			meta = metadata
+		}
+		for _, version := range words[3:] {
+			want := words[0] + "/" + version
+			u, err := objectAt("/registry/"+words[2], kubetest.Envelope(want, words[1], meta), nil).Decode()
+			if err != nil || u.GetAPIVersion() != want {
+				t.Errorf("%s of %s: %v, %v", words[1], want, u, err)
+			}
+		}
+	}
+}
+
 func TestAlphaOfLaterReleaseIsNotMisread(t *testing.T) {
 	value := kubetest.Envelope("scheduling.k8s.io/v1alpha2", "Workload", slices.Concat(metadata, field(9, []byte("x"))))
 	if _, err := objectAt("/registry/workloads/n1/a", value, nil).Decode(); !errors.Is(err, kube.ErrUnknownType) {

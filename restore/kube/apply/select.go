@@ -133,7 +133,7 @@ func (p *planner) newItem(o *kube.Object, named bool) *Item {
 		return it
 	}
 	if err == nil {
-		err = checkIntact(o, it.of)
+		err = checkIntact(o, it.of, it.finished)
 	}
 	if err != nil {
 		it.decide(Blocked, err.Error(), fail.HintOf(err))
@@ -177,13 +177,14 @@ func isPaused(it *Item) bool {
 
 // checkIntact fails unless an object is complete, and would be written where its key says. API servers ignore
 // the namespace of a cluster-scoped object: a forged key could hide a ClusterRoleBinding in a namespace.
-func checkIntact(o *kube.Object, t kube.Type) error {
+// Of the built-in objects, only finished ones get their status back.
+func checkIntact(o *kube.Object, t kube.Type, isFinished bool) error {
 	switch {
 	case t.Namespaced != (o.Namespace != ""):
 		return fmt.Errorf("%w: its key does not fit the scope of its type", kube.ErrMalformed)
 	case !hasValidName(o.Ref):
 		return fmt.Errorf("%w: its name or namespace is invalid", kube.ErrMalformed)
-	case o.Lossy():
+	case o.LossyWithoutStatus(), isFinished && o.Lossy():
 		return fail.Hint(errors.New("has fields that this steward does not know, which would be lost"),
 			"install a newer steward")
 	}

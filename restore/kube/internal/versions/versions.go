@@ -16,7 +16,8 @@ import (
 	"etcd-steward/restore/kube/tree"
 )
 
-// A family has versions of some kinds with the same fields and field numbers. The newest comes first.
+// A family has versions of some kinds with the same fields and field numbers. The first decodes all,
+// and a stored beta version is shown as the first.
 type family struct{ kinds, versions []string }
 
 func familyOf(kinds, versions string) family {
@@ -31,7 +32,8 @@ const (
 // A request for devices has its fields below "exactly" since v1beta2.
 var nestedClaims, flatClaims = familyOf(claimKinds, "v1 v1beta2"), familyOf(claimKinds, "v1beta1 v1alpha3")
 
-// families follows from the generated.proto files of k8s.io/api 0.27 to 0.36.
+// families follows from the generated.proto files of k8s.io/api 0.27 to 0.37. What 1.37 has made stable
+// keeps its beta version first, since most supported releases serve only that one.
 var families = map[string][]family{
 	"admissionregistration.k8s.io": {
 		familyOf("MutatingAdmissionPolicy MutatingAdmissionPolicyBinding", "v1 v1beta1 v1alpha1"),
@@ -42,7 +44,7 @@ var families = map[string][]family{
 	"batch":                  {familyOf("CronJob", "v1 v1beta1")},
 	"certificates.k8s.io": {
 		familyOf("CertificateSigningRequest", "v1 v1beta1"),
-		familyOf("ClusterTrustBundle PodCertificateRequest", "v1beta1 v1alpha1"),
+		familyOf("ClusterTrustBundle PodCertificateRequest", "v1beta1 v1 v1alpha1"),
 	},
 	"coordination.k8s.io": {familyOf("Lease", "v1 v1beta1"), familyOf("LeaseCandidate", "v1beta1 v1alpha2")},
 	"flowcontrol.apiserver.k8s.io": {
@@ -52,9 +54,11 @@ var families = map[string][]family{
 	"node.k8s.io":       {familyOf("RuntimeClass", "v1 v1beta1")},
 	"policy":            {familyOf("PodDisruptionBudget", "v1 v1beta1")},
 	resourceGroup: {
-		nestedClaims, flatClaims, familyOf("ResourceSlice", "v1 v1beta2"), familyOf("DeviceTaintRule", "v1beta2 v1alpha3"),
+		nestedClaims, flatClaims, familyOf("ResourceSlice", "v1 v1beta2"),
+		familyOf("DeviceTaintRule", "v1beta2 v1 v1alpha3"),
 	},
-	"scheduling.k8s.io": {familyOf("PriorityClass", "v1 v1beta1")},
+	"scheduling.k8s.io":       {familyOf("PriorityClass", "v1 v1beta1"), familyOf("PodGroup Workload", "v1beta1 v1alpha3")},
+	"storagemigration.k8s.io": {familyOf("StorageVersionMigration", "v1beta1 v1")},
 	"storage.k8s.io": {
 		familyOf("CSIDriver CSINode StorageClass", "v1 v1beta1"),
 		familyOf("CSIStorageCapacity VolumeAttachment VolumeAttributesClass", "v1 v1beta1 v1alpha1"),
