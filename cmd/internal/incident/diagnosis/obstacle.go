@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -192,6 +193,10 @@ func fileAtFault(roles []check.Result, r check.Result, p check.Problem) string {
 	isNamed := func(ca check.Result) bool { return isCA(ca) && slices.Contains(words, ca.Where) }
 	i := slices.IndexFunc(roles, isNamed)
 	if i < 0 {
+		// Each problem with a file names that file first, which can be the private key.
+		if named := slices.IndexFunc(words, filepath.IsAbs); named >= 0 && slices.Contains(unloadable, p.Code) {
+			return words[named]
+		}
 		return r.Where
 	}
 	ca := roles[i]

@@ -174,3 +174,14 @@ func TestFileOfCertificates(t *testing.T) {
 		}
 	}
 }
+
+func TestFileOfUnusableKey(t *testing.T) {
+	role := check.Role{
+		Holder: "etcd", Kind: check.Client, Key: check.File{Path: "/peer.key", Data: []byte("cut off")},
+		File: check.File{Path: "/peer.crt", Data: []byte(forge.New("m1", nil).PEM())},
+	}
+	got, _ := Certificates(check.Judge([]check.Role{role}, time.Now()), &host.Workload{Name: "etcd"})
+	if got == nil || got.File != "/peer.key" {
+		t.Errorf("got %+v", got)
+	}
+}
