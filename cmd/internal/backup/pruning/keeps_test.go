@@ -22,6 +22,10 @@ func TestCheckKeeps(t *testing.T) {
 	const fine = "<nil>"
 	m.backUpDaily(first, 1, 3)
 	want(0, "cannot tell")
+	m.must(m.repo.Marks().PutFindings(ctx, marks.DaemonFindings{Host: "m1", At: time.Now(), Records: true}))
+	NoteDaemon(ctx, m.repo, "m1")
+	want(0, fine)
+	want(9*day, "cannot tell")
 	m.prune()
 	want(0, fine)
 	want(9*day, "cannot tell")
