@@ -106,7 +106,7 @@ func TestRestoreByHand(t *testing.T) {
 			if c.way != "aws" {
 				putSnapshot(t, st, snap, c.to, 3*time.Hour)
 				putSnapshot(t, st, snap, c.to, 0)
-				putImportedFile(t, st)
+				putOthers(t, st)
 			}
 			work := t.TempDir()
 			restored := followPage(t, c.way, work, append(c.env, "IDENTITY="+identityFile))
@@ -118,14 +118,26 @@ func TestRestoreByHand(t *testing.T) {
 	}
 }
 
-// putImportedFile stores the manifest's name of a file that was imported after all backups.
-func putImportedFile(t *testing.T, st store.Store) {
+// putOthers stores what looks like a newer manifest, and more segments than one page of a listing has.
+func putOthers(t *testing.T, st store.Store) {
 	t.Helper()
-	line := object.Timeline{Cluster: archived.ClusterFor(2), Cut: 1}
-	key := "main/" + line.String() + "/snapshots/2099-01/0000000000000002-" + strings.Repeat("7", 26) + ".json"
-	_, err := st.Put(t.Context(), key, store.Source{Reader: strings.NewReader("{}"), Size: 2}, store.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
+	id := strings.Repeat("7", 26)
+	name := "/snapshots/2099-01/0000000000000002-" + id + ".json"
+	keys := []string{
+		object.Timeline{Cluster: archived.ClusterFor(2), Cut: 1}.String() + name, // an imported directory
+		"0000000000000def-1" + name, // an imported file
+		"f04c000000000001-1" + name, // a fork
+		"coordination/snapshots/" + id + "-keep.json",
+	}
+	for i := range 1000 {
+		keys = append(keys, fmt.Sprint("0000000000000abc-1/changes/2027-01-01/", i))
+	}
+	for _, key := range keys {
+		_, err := st.Put(t.Context(), "main/"+key, store.Source{Reader: strings.NewReader("{}"), Size: 2},
+			store.PutOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -271,7 +283,7 @@ func putSnapshot(t *testing.T, st store.Store, snap []byte, to []age.Recipient, 
 			Revision: rev, HashKV: hash.Hash, Size: int64(db),
 			SHA256: object.SHA256(snap[db:]),
 		},
-		Source: manifest.Source{Host: strconv.Quote("h"), Quorum: true},
+		Source: manifest.Source{Host: strconv.Quote("h"), MemberID: "000000000000000a", Quorum: true},
 	}
 	r, err := repo.Open(t.Context(), st, "main")
 	if err != nil {

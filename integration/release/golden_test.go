@@ -124,6 +124,23 @@ func TestGoldenForks(t *testing.T) {
 	}
 }
 
+// TestGoldenByHand: the manual's restore without steward chooses steward's own newest snapshot.
+func TestGoldenByHand(t *testing.T) {
+	t.Parallel()
+	var recipe string
+	for _, step := range []string{"list,directory", "choose", "fetch,directory", "check"} {
+		recipe += block(t, "docs/restore/by-hand.md", "sh run="+step) + "\n"
+	}
+	for _, archive := range goldenArchives(t) {
+		s := unpackGolden(t, archive)
+		for store := range strings.FieldsSeq(s.run(`dirname */main`)) {
+			want := s.run(`steward backup list -o json --store "$PWD/$1" --trust "$(cat host)" |
+				jq -j '[.backups[] | select(.timeline | test("^(a2c417ed|f04c0000)") | not)][0].id'`, store)
+			contains(t, archive+" "+store, s.run(`STORE=$PWD/$1/main; `+recipe, store), want+".json\nobject: OK")
+		}
+	}
+}
+
 // TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
 func TestRecordGolden(t *testing.T) {
 	lab.System(t)
