@@ -60,7 +60,7 @@ func TestStandby(t *testing.T) {
 	last := r.put(5)
 	d.awaitMetric(10*time.Minute, "steward_standby_revision",
 		func(v float64) bool { return int64(v) == last })
-	d.awaitPage("standby", fmt.Sprintf("standby at revision %d, proven", last))
+	d.awaitPage("standby", fmt.Sprintf("standby at revision %d, verified", last))
 	d.noFailures("main")
 	d.term()
 	m1.term()

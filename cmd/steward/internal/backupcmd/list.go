@@ -37,9 +37,8 @@ func listCommand() *command.Spec {
 		Help: `Lists the newest backups first, then the ranges in which any revision or time can
 be restored (--to-revision, --to-time), and the gaps between them. Exits with 3 if there is nothing
 to restore from.`,
-		Details: `Every backup is proven: it was checked when it was taken. It is verified once it
-has been read back from the store. VERIFIED shows the level of the last verification (bytes,
-database, deep) and its age.
+		Details: `VERIFIED shows how well each was checked, and when: proven (as it was taken), bytes
+(read back from the store), database (also decrypted), or deep (restored, as by a drill).
 
 If copies are configured, their backups are listed too, and IN names the stores that have each. The
 findings of "steward health" about the backups follow.`,
@@ -153,7 +152,7 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			t.Note(string(b.ID), b.Problem)
 		} else if imported >= 0 {
 			if imports[imported].Member != "" {
-				problem = "variant"
+				problem = "another history"
 			}
 			t.Note(string(b.ID), imports[imported].String())
 		} else if b.NoQuorum {
@@ -161,8 +160,8 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
-			keys, b.EtcdVersion, timeline, screen.LastVerified(b.Verified, now), b.Signed, locked, problem,
-			b.MadeFrom, strings.Join(b.Stores, ", "))
+			keys, b.EtcdVersion, timeline, screen.LastVerified(screen.WithDrills(b, l.Drills), now), b.Signed,
+			locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }

@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
 
@@ -90,6 +90,10 @@ func windowsTable(a *backup.AnyMoment, withTimelines bool, now time.Time) *term.
 				addGap(g)
 			}
 		}
+		if w.Segments > 0 {
+			t.Note(fmt.Sprintf("from revision %d", w.From),
+				fmt.Sprintf("goes back to %s, %s ago", term.Time(w.FromTime), term.Age(now.Sub(w.FromTime))))
+		}
 		whole := "yes"
 		for _, v := range w.Verified {
 			if !v.OK {
@@ -131,7 +135,7 @@ func verifiedReach(w backup.MomentWindow, now time.Time) string {
 	case w.Segments == 0:
 		return ""
 	case len(w.Verified) == 0:
-		return "never"
+		return "not yet"
 	}
 	var at, failed time.Time
 	for _, v := range w.Verified {
@@ -145,7 +149,7 @@ func verifiedReach(w backup.MomentWindow, now time.Time) string {
 	if !failed.IsZero() {
 		return fmt.Sprintf("FAILED %s ago", term.Age(now.Sub(failed)))
 	}
-	return strings.Join(append(verify.ReachWords(w.Reach, w.To), term.Age(now.Sub(at))+" ago"), ", ")
+	return strings.TrimPrefix(screen.LogReach(w.Reach, w.To)+", "+term.Age(now.Sub(at))+" ago", ", ")
 }
 
 // recordedLines report the progress of recording, so that an idle cluster and a dead recorder can be

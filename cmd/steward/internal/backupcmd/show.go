@@ -12,7 +12,6 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
@@ -114,9 +113,9 @@ func describe(d *backup.Description, now time.Time) []string {
 	fields = append(fields, "Unreadable", d.Unreadable)
 	fields = append(fields, verification(d.Verified, now)...)
 	if f := d.Log; f != nil {
-		verified := "never verified"
-		if words := verify.ReachWords(f.Reach, f.To); len(words) > 0 {
-			verified = "verified: " + strings.Join(words, ", ")
+		verified := "not verified yet"
+		if reach := screen.LogReach(f.Reach, f.To); reach != "" {
+			verified = "verified: " + reach
 		}
 		fields = append(fields, "Change log", fmt.Sprintf(
 			"continues to revision %d in %s (%s), %s", f.To, term.Counted(f.Segments, "segment", "segments"),
@@ -175,7 +174,7 @@ func sourceMember(s manifest.Source) string {
 
 func verification(v *marks.Verification, now time.Time) []string {
 	if v == nil {
-		return []string{"Verified", "never"}
+		return []string{"Verified", "proven, when it was taken"}
 	}
 	fields := []string{
 		"Verified", fmt.Sprintf("%s, at %s by %s", screen.LastVerified(v, now), term.Time(v.At), v.Host),

@@ -46,7 +46,7 @@ was before: no revision may be missing or have two versions. The newest node kit
 verified as well: with an identity, also whether it and the backup can restore an empty machine.
 
 With --deep, each backup is restored with stock etcdutl into a scratch etcd on loopback and read
-back. The change log is proven by rebuilding databases and comparing them with the hashes of the
+back. The change log is checked by rebuilding databases and comparing them with the hashes of the
 cluster's members.
 
 "steward backup list" shows the results. Without damage, it exits with 4 if a backup was skipped

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
 
@@ -37,7 +38,8 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 		if v.Proofs > 0 {
 			proofs = fmt.Sprint(v.Proofs)
 		}
-		t.Row(log, "", fmt.Sprintf("%d-%d", v.First, v.Last), v.Checked(), resultWord(v.Result),
+		checked := cmp.Or(screen.LogReach(v.Reach, v.Last), screen.LogLevel(v.Level))
+		t.Row(log, "", fmt.Sprintf("%d-%d", v.First, v.Last), checked, resultWord(v.Result),
 			term.Bytes(v.Bytes), term.Seconds(v.Seconds), "", proofs)
 		for _, f := range v.Findings {
 			t.Note(cmp.Or(f.Key, log), f.Problem)
