@@ -72,9 +72,6 @@ type pod struct {
 	enter, command, env                   []string
 	cli                                   *clientv3.Client
 
-	// ending keeps it from being started again.
-	ending atomic.Bool
-
 	mu     sync.Mutex
 	pid    int
 	remove func() // nil while it is not scheduled
@@ -245,18 +242,18 @@ func (s *statefulSet) schedule(pods ...*pod) {
 	for _, p := range pods {
 		ctx, cancel := context.WithCancel(context.Background())
 		var done sync.WaitGroup
-		p.ending.Store(false)
+		emptyDir := s.t.TempDir()
 		p.remove = func() { cancel(); done.Wait() }
 		done.Go(func() {
-			for ctx.Err() == nil && !p.ending.Load() {
-				s.runOnce(ctx, p)
+			for ctx.Err() == nil {
+				s.runOnce(ctx, p, emptyDir)
 				time.Sleep(300 * time.Millisecond)
 			}
 		})
 	}
 }
 
-func (s *statefulSet) runOnce(ctx context.Context, p *pod) {
+func (s *statefulSet) runOnce(ctx context.Context, p *pod, emptyDir string) {
 	log, err := os.OpenFile(s.logOf(p), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		s.t.Error(err)
@@ -265,7 +262,7 @@ func (s *statefulSet) runOnce(ctx context.Context, p *pod) {
 	defer func() { _ = log.Close() }()
 	words := slices.Concat(p.enter, p.command)
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = p.env, log, log
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(slices.Clone(p.env), "STATE_DIRECTORY="+emptyDir), log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	runtime.LockOSThread() // the child ends with the thread that has started it
 	defer runtime.UnlockOSThread()

@@ -227,10 +227,11 @@ func (s *statefulSet) restartWithoutStore(int) {
 // shrinkAndGrow scales to one member and back, onto the old volumes.
 func (s *statefulSet) shrinkAndGrow(int) {
 	for n := 2; n > 0; n-- {
-		s.pods[n].ending.Store(true) // of two members, both are needed to remove one
 		lab.Eventually(s.t, time.Minute, "a member is removed", func() error { return s.remove(s.pods[n]) })
-		s.unschedule(s.pods[n])
+		s.awaitSaid(s.pods[n], "was removed from the cluster, and stays out")
+		s.pods[n].kill()
 		s.settle(n)
+		s.unschedule(s.pods[n])
 	}
 	s.schedule(s.pods[1:]...)
 	s.killSome(s.pods[1:]...)

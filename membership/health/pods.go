@@ -82,7 +82,7 @@ func (j *judge) silentVoters() []probe.Member {
 		func(m probe.Member) bool { return m.Learner || j.answers(m) })
 }
 
-// awaitPod is for a silent member. The removal of one whose pod still exists would only make it join anew.
+// awaitPod is for a silent member.
 func (j *judge) awaitPod(m probe.Member) hint.Text {
 	return steps(hint.Plain("a member heals by itself once its pod runs"), j.readLog(m.Name),
 		when("if it was scaled away", j.advice.Remove(m.ID)))

@@ -106,6 +106,11 @@ func (p Pod) joinUnasked(quorums []Side) Choice {
 	case len(unasked) > 0:
 		return p.awaitOneCluster(side.Members[0].Label(), unasked[0].label())
 	}
+	isListed := has(slices.Concat(side.Voters, side.Learners), p.Self)
+	if p.HasServed && p.Disk.Cluster == side.Cluster && !isListed { // joining would undo a person's decision
+		return WaitRemoved.because(p.Host+" was removed from the cluster, and stays out.",
+			hint.F("lower the replicas; or to join again: %s", p.recoverHere()))
+	}
 	c := p.join(side)
 	stake := p.Disk.stake(side)
 	if c.Action != Rejoin || stake == "" {

@@ -30,6 +30,9 @@ func TestWaits(t *testing.T) {
 		"another address": {
 			joining, func(p *Pod) { p.PeerURLs = []string{"http://new:2380"} }, WaitEntry, "steward member remove 0",
 		},
+		"a removal by a person": {firstCluster(replica{cluster: 1}, up, up), func(p *Pod) {
+			p.HasServed, p.Sides[0].Voters = true, p.Sides[0].Voters[1:]
+		}, WaitRemoved, "etcd-0 -c etcd -- steward recover"},
 		"an alarm": {
 			joining, func(p *Pod) { p.Sides[0].Alarms = []string{"CORRUPT"} }, WaitDivergence, "steward health",
 		},
@@ -53,6 +56,17 @@ func TestWaits(t *testing.T) {
 		if got.Action != Refuse || got.Wait != c.wait || !strings.Contains(got.Next.String(), c.next) {
 			t.Errorf("%s: %s, %s: %s Next: %s", name, got.Action, got.Wait, got.Found, got.Next)
 		}
+	}
+}
+
+// TestPersonQueues: the learner of the pod before is silent while its etcd starts.
+func TestPersonQueues(t *testing.T) {
+	up := replica{cluster: 1, isUp: true}
+	d := firstCluster(replica{}, up, up)
+	p := d.look(0, blindness{})
+	p.Sides[0].Learners = []Member{{PeerURL: urlOf(3), ID: "3"}}
+	if got := InPod(p, Wishes{}); got.Action != Rejoin || got.Wait != WaitTurn {
+		t.Errorf("%s, %s: %s", got.Action, got.Wait, got.Found)
 	}
 }
 

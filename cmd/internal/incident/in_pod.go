@@ -85,11 +85,12 @@ func (p Pod) refuseUse(w Wishes) Choice {
 // joinByPerson lets a member take its turn after another learner, without a second command.
 func (p Pod) joinByPerson(side Side, isReplaced bool) Choice {
 	c := p.join(side)
-	if c.Wait == WaitTurn {
-		side.Learners = nil
-		c = p.join(side)
-		c.Wait = WaitTurn
-		c.Does += " Another learner joins first."
+	isOther := func(m Member) bool { return !p.Self.is(m) }
+	side.Learners = slices.DeleteFunc(slices.Clone(side.Learners), isOther)
+	if alone := p.join(side); c.Action == Refuse && alone.Action == Rejoin { // a learner is silent until it starts
+		alone.Wait = WaitTurn
+		alone.Does += fmt.Sprintf(" It waits for its turn. %s If that lasts: %s.", c.Found, c.Next)
+		c = alone
 	}
 	if c.Action == Rejoin && isReplaced {
 		c.Found = p.describeReplacement()
@@ -134,6 +135,10 @@ func (p Pod) chooseAsOnMaster(w Wishes) Choice {
 		return p.restoreByPerson(w)
 	case Adopt:
 		return refusal(c.Found, hint.F("in the pod of stewardd: {steward backup create --adopt}"))
+	case FreeSpace:
+		return refusal(c.Found, hint.F("in the pod of stewardd: {steward nospace}"))
+	case Disarm:
+		return refusal(c.Found, hint.F("in the pod of stewardd: {steward alarm disarm}"))
 	case Nothing:
 		rivals := p.peersThat(p.isRival)
 		if len(rivals) > 0 {

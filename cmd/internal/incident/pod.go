@@ -85,6 +85,8 @@ type Pod struct {
 	// HasBackups includes those that cannot be used. SetAside reports that the disk has data from before a
 	// join.
 	HasBackups, SetAside bool
+	// HasServed reports that this very pod has started etcd, and has not left the cluster itself since.
+	HasServed bool
 	// Recorded is the highest revision that the store is known to have had.
 	Recorded int64
 	Memory   Memory
@@ -151,6 +153,7 @@ const (
 	WaitTwoClusters Wait = "two-clusters"
 	WaitDivergence  Wait = "divergence"
 	WaitEntry       Wait = "other-entry"
+	WaitRemoved     Wait = "removed"
 	WaitStake       Wait = "data-at-stake"
 	WaitRoom        Wait = "room"
 	WaitVersion     Wait = "version"

@@ -25,9 +25,14 @@ const (
 	maxFormer   = 32 // URLs, and addresses of each
 )
 
+// IsInPods reports whether a cluster's members run in pods. The cluster can be nil.
+func IsInPods(cl *config.Cluster) bool {
+	return cl != nil && (cl.Heal.Promote || host.IsBesideService(cl.Endpoints))
+}
+
 // PlaceOf returns the place of a cluster's members if they run in pods, and else the zero value.
 func PlaceOf(cl *config.Cluster) (p membership.Place) {
-	if cl != nil && (cl.Heal.Promote || host.IsBesideService(cl.Endpoints)) {
+	if IsInPods(cl) {
 		*aside.Of(&p) = new(host.Pods)
 	}
 	return p

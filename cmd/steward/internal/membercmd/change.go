@@ -255,6 +255,10 @@ func (m *change) adviseEndpoints(v *probe.View, err error) error {
 
 // inviteOthers prints the commands for the other machines of a new plan.
 func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
+	if cl, _ := m.Cluster(); c.Plan.Kind == membership.KindRemove && checkup.IsInPods(cl) {
+		m.Note("afterwards, lower the replicas: the member stays out only as long as its pod lives")
+		return nil
+	}
 	if m.IsAlone() {
 		return nil
 	}

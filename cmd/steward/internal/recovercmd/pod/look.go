@@ -113,7 +113,7 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 		},
 		PeerURLs: e.peerURLs, SetAside: e.hasSetAside(), Memory: m.memory.Memory,
 		MaxLearners: e.maxLearners(), MayFound: m.mayFound, MayRestore: m.mayRestore,
-		Origin: m.origin, Shell: shell(),
+		Origin: m.origin, Shell: shell(), HasServed: m.hasServed(),
 	}}
 	isSound := m.disk.State == incident.Sound && !whole
 	if isSound {

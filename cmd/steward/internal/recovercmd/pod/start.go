@@ -91,6 +91,7 @@ func (o *options) start(ctx context.Context, c *command.Call) error {
 		return err
 	}
 	m.startFirstBackup()
+	m.noteServed()
 	return e.become(first)
 }
 
