@@ -46,7 +46,7 @@ func Choose(masters []Master, w Wishes) Choice {
 		s.Point, s.Move = "", Move{}
 	}
 	s.readMove()
-	c := s.remembering(s.withV2Keys(s.clearing(s.permitted(s.informed(s.next())))))
+	c := s.remembering(s.withV2Keys(s.clearing(s.supported(s.permitted(s.informed(s.next()))))))
 	c.IsSuccession = s.Move != Move{}
 	if done != nil {
 		c.Restored = done.describe(w.PointFlags)

@@ -22,6 +22,8 @@ type Master struct {
 	Host string `json:"host"`
 	// Self is its member. It is zero on a machine that neither its settings nor the store make one.
 	Self Member `json:"member,omitzero"`
+	// IsOlder reports that the machine has release 0.6.0, which omits some facts and lacks some steps.
+	IsOlder bool `json:"-"`
 	// Foreign is why steward must not change this machine; "" if it may.
 	Foreign string `json:"foreign,omitempty"`
 	// ForeignAdvice is set if a change of etcd's layout ends that.

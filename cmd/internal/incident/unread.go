@@ -19,26 +19,6 @@ func (s Store) problem() string { return fact.Status{Why: s.Problem}.Reason() }
 // repair is the advice for a store that is unread, or may lack its backups.
 func (s Store) repair() hint.Text { return hint.Parse(s.Advice).Or(hint.F("{steward backup list}")) }
 
-// Completed adds the states that a master of release 0.6.0 does not send. That release sends a problem with
-// the store, and takes every other failure for an absence.
-func (m Master) Completed() Master {
-	if m.Store.isUnread() && m.Store.Problem == "" {
-		m.Store.State = fact.Found(m.Store.Revision > 0).State
-	}
-	complete := func(status *fact.Status, exists bool) {
-		if *status == (fact.Status{}) {
-			*status = fact.Found(exists)
-		}
-	}
-	if len(m.Faults) == 0 && m.Complaint != nil {
-		m.Faults = []Cause{*m.Complaint}
-	}
-	complete(&m.PlanStatus, m.Plan != nil)
-	complete(&m.Store.KitStatus, len(m.Store.KitHosts) > 0)
-	complete(&m.Disk.SurplusStatus, m.Disk.Surplus != "")
-	return m
-}
-
 // unreadPlan returns why nothing is known of an unfinished plan; "" if something is. Masters that have a
 // store share their plans, so one answer is enough.
 func (s *scene) unreadPlan() string {

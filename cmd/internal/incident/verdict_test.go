@@ -225,11 +225,11 @@ func TestOlderMaster(t *testing.T) {
 	m := newWorld(damaged, running, running).look("m1")[0]
 	m.Store.State, m.Store.KitStatus, m.Store.Clusters = fact.Unread, fact.Status{}, nil
 	m.PlanStatus, m.Disk.SurplusStatus = fact.Status{}, fact.Status{}
-	if got := Choose([]Master{m.Completed()}, Wishes{}); got.Action != Rejoin {
+	if got := Choose([]Master{m.FromOlder()}, Wishes{}); got.Action != Rejoin {
 		t.Errorf("got %s: %s", got.Action, got.Found)
 	}
 	m.PlanStatus = fact.Failed(errOutage)
-	if got := Choose([]Master{m.Completed()}, Wishes{}); got.Action != Refuse {
+	if got := Choose([]Master{m}, Wishes{}); got.Action != Refuse {
 		t.Errorf("with a failure that was sent: got %s: %s", got.Action, got.Found)
 	}
 }

@@ -58,7 +58,7 @@ func (c *cluster) look(masters int) (all []incident.Master) {
 				Configured: true, Revision: revision, Cluster: clusterID, Members: c.voters,
 			}
 		}
-		all = append(all, m.Completed())
+		all = append(all, m.FromOlder())
 	}
 	return all
 }

@@ -102,7 +102,11 @@ func (r *run) checkConnected(lacking, differing []string) error {
 		problems = append(problems, fmt.Errorf("%w on %s", remote.ErrOtherRelease, strings.Join(differing, ", ")))
 	}
 	if len(problems) > 0 {
-		return fail.New(fail.Usage, errors.Join(problems...), "install steward "+version.Get().Version+" there")
+		advice := hint.F("install steward %s there", version.Get().Version)
+		if len(lacking) == 0 {
+			advice = hint.F("%s; or type on each master: %s", advice, hint.F("{steward recover}").Elsewhere())
+		}
+		return fail.New(fail.Usage, errors.Join(problems...), advice)
 	}
 	if len(r.masters) == 0 {
 		return fail.New(fail.Failed, errors.New("no host can be reached"),

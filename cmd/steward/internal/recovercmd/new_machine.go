@@ -57,7 +57,11 @@ func membersIn(entries []string) int {
 func (r *run) noteUnusedCard() {
 	var configured []string
 	for _, m := range r.masters {
-		if r.wishes.HasCard && m.facts.Store.Configured && !m.facts.CardUnwritten {
+		switch {
+		case !r.wishes.HasCard || !m.facts.Store.Configured || m.facts.CardUnwritten:
+		case m.facts.IsOlder:
+			r.Note("warning: using the settings of %s, which release 0.6.0 does not compare with the card", m.name)
+		default:
 			configured = append(configured, m.name)
 		}
 	}

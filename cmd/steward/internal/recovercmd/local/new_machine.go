@@ -69,7 +69,9 @@ func printProtections(page *term.Page, cfg *config.Config, host string, members 
 // enrollSuccessor is enroll with a mark of the lost host, which a later run could not tell.
 func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
 	if j.Replaces == "" {
-		return j.enroll(ctx)
+		out, err := j.enroll(ctx)
+		out.Replaces = planner.KitHost(j.Call.StateDir()) // a run of release 0.6.0 names no host, and reads this
+		return out, err
 	}
 	lost, isMarked := marksOf(j.Call).read(lostMark)
 	if !isMarked {

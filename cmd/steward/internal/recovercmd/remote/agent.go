@@ -52,6 +52,10 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer,
 		if unusable == nil {
 			done = perform(ctx, worker, w, person.replies)
 		}
+		done.Edition = edition
+		if first.Begin.Edition == 0 {
+			done.Facts = done.Facts.ForOlder()
+		}
 		err = errors.Join(person.flush(false), person.replies.send(reply{Result: &done}))
 		if err != nil {
 			return err

@@ -40,7 +40,10 @@ func (h *Host) Close() { h.hangUp() }
 // Look returns what the machine knows.
 func (h *Host) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
 	done, err := h.work(ctx, nil, secrets, func(command.OpenPlan) {})
-	return done.Facts.Completed(), err
+	if done.Edition == 0 {
+		return done.Facts.FromOlder(), err
+	}
+	return done.Facts, err
 }
 
 // Do takes a step there.

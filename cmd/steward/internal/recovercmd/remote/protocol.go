@@ -32,6 +32,8 @@ const (
 	// with the meaning of any message.
 	greeting       = greetingPrefix + "2"
 	greetingPrefix = "steward recover agent "
+	// edition grows when facts or steps are added. Release 0.6.0 sends none, and ignores unknown fields.
+	edition = 1
 	// maxMessage bounds a line. The largest have a recovery card, or the findings of a cluster.
 	maxMessage = 4 << 20
 )
@@ -49,6 +51,7 @@ type beginning struct {
 	Flags []string `json:"flags,omitempty"`
 	// Attended says that questions will be answered.
 	Attended bool `json:"attended,omitempty"`
+	Edition  int  `json:"edition,omitempty"`
 }
 
 // work is a step; without one, a look.
@@ -68,6 +71,7 @@ type reply struct {
 }
 
 type result struct {
+	Edition int             `json:"edition,omitempty"`
 	Facts   incident.Master `json:"facts,omitzero"`
 	Outcome local.Outcome   `json:"outcome,omitzero"`
 	// Code is that with which the command would exit. Error and Hint are what it would print.

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -39,7 +41,7 @@ type asking struct {
 }
 
 func (*asking) Look(context.Context, local.Secrets) (incident.Master, error) {
-	return incident.Master{Disk: incident.Disk{State: incident.Sound, Index: 1<<63 + 1}}, nil
+	return incident.Master{Disk: incident.Disk{State: incident.Sound, Index: 1<<63 + 1, Founded: time.Now()}}, nil
 }
 
 func (a *asking) Do(ctx context.Context, _ local.Step, s local.Secrets, opened func(command.OpenPlan),
@@ -102,6 +104,22 @@ func TestConversation(t *testing.T) {
 	want := []string{"m2: one", "m2: two", "m2: Go on? [y/N] "}
 	if !slices.Equal(person.heard, want) {
 		t.Errorf("the person has seen %q, want %q", person.heard, want)
+	}
+}
+
+// TestEditions: release 0.6.0 sends no edition, as a caller or as an agent.
+func TestEditions(t *testing.T) {
+	t.Parallel()
+	facts, err := connect(t, new(asking), new(listener)).Look(t.Context(), local.Secrets{})
+	if err != nil || facts.IsOlder || !facts.Disk.Founded.IsZero() {
+		t.Errorf("an older caller gets %+v, %v", facts, err)
+	}
+	const sent = `{"result":{"facts":{"host":"m2","store":{"configured":true,"revision":7}}}}`
+	h := &Host{requests: &sender[request]{to: io.Discard}, replies: newScanner(strings.NewReader(sent))}
+	h.hangUp = func() {}
+	facts, err = h.Look(t.Context(), local.Secrets{})
+	if err != nil || !facts.IsOlder || facts.Store.State != fact.Read {
+		t.Errorf("an older agent has %+v, %v", facts, err)
 	}
 }
 

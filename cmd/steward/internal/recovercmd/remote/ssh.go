@@ -24,7 +24,7 @@ var (
 	// ErrUnreachable means that ssh could not log in. The host may be dead, or only silent.
 	ErrUnreachable  = errors.New("ssh cannot log in")
 	ErrNoSteward    = errors.New("steward is not installed")
-	ErrOtherRelease = errors.New("another release of steward is installed")
+	ErrOtherRelease = errors.New("a release of steward that cannot work with this one is installed")
 )
 
 // passwordPrompt is what sudo prints before it reads a password. The script adds a newline.
@@ -93,7 +93,7 @@ func Dial(ctx context.Context, name string, o Options) (*Host, error) {
 		return nil, cmp.Or(ctx.Err(), c.explain(err))
 	}
 	c.greeted()
-	return h, h.requests.send(request{Begin: &beginning{Flags: o.Flags, Attended: o.Attended}})
+	return h, h.requests.send(request{Begin: &beginning{o.Flags, o.Attended, edition}})
 }
 
 func awaitGreeting(lines *bufio.Scanner) error {
