@@ -37,7 +37,7 @@ var (
 func (w *way) issueClients() {
 	t, m := w.t, w.net.Machines[0]
 	w.mustType("steward tls issue --client calico --out calico --identity key.txt")
-	m.Script(t, "cd /root; steward tls issue --client calico --out calico2 --identity key.txt --ca new-ca")
+	m.Script(t, "cd /root; steward tls issue --client calico --out calico2 --identity new-key.txt --ca new-ca")
 	foreign := lab.NewCA(t).Issue(t, "calico", time.Now().Add(lab.Valid))
 	files := map[string]string{
 		"foreign.crt": readFile(t, foreign.Cert), "foreign.key": readFile(t, foreign.Key),

@@ -52,7 +52,6 @@ func newWay(t *testing.T, l layout) *way {
 		m.InstallSteward(t)
 		m.Install(t, lab.Tool(t, "etcdctl"), "/usr/local/bin/etcdctl")
 	}
-	w.net.Machines[0].Install(t, lab.Tool(t, "age-keygen"), "/usr/local/bin/age-keygen")
 	l.etcd.PlainHTTP, l.etcd.Machines = true, w.net.Machines[:3]
 	// With the default, an overloaded host causes elections, which fail writes. More makes each stop slower.
 	l.etcd.Settings = map[string]string{

@@ -64,9 +64,8 @@ func walk(t *testing.T, l layout) {
 
 func (w *way) enable() {
 	t := w.t
-	w.mustType("age-keygen -o key.txt")
-	w.mustType(`steward tls init --recipient "$(age-keygen -y key.txt)"`)
-	w.mustType(`steward tls init new-ca --recipient "$(age-keygen -y key.txt)"`)
+	w.mustType(`steward tls init --recipient "$(steward identity new key.txt)"`)
+	w.mustType(`steward tls init new-ca --recipient "$(steward identity new new-key.txt)"`)
 	w.issueClients()
 	plain := w.startWriter(plaintext)
 	w.checkPhase("plaintext", plaintext)
@@ -102,7 +101,7 @@ func (w *way) rotateLeaf() {
 }
 
 func (w *way) rotateCA() {
-	const command = "steward tls rotate ca --ca new-ca --identity key.txt"
+	const command = "steward tls rotate ca --ca new-ca --identity new-key.txt"
 	r := w.begin(command, " --observe 3s")
 	hint := r.awaitRefusal(w.hostAddress())
 	w.checkPhase("both CAs trusted", oldOnly, newToOld)
