@@ -6,8 +6,10 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/config"
 )
@@ -47,5 +49,19 @@ func TestIdleConnections(t *testing.T) {
 	}
 	if open != maxConnections {
 		t.Errorf("%d connections are open, want %d", open, maxConnections)
+	}
+}
+
+// TestRebind changes only the host of the address, and then tries a port that is taken.
+func TestRebind(t *testing.T) {
+	s, addr := newServer(newState(), newPulse(), slog.New(slog.DiscardHandler)), lab.FreeAddr(t)
+	taken := forge.Must(net.Listen("tcp", "127.0.0.1:0"))
+	defer taken.Close()
+	defer func() { s.close(s.current) }()
+	for _, listen := range []string{addr, addr[strings.LastIndex(addr, ":"):], addr, taken.Addr().String()} {
+		if err := s.listen(&config.Config{Listen: listen}); (err != nil) != (listen == taken.Addr().String()) {
+			t.Fatalf("%s: %v", listen, err)
+		}
+		forge.Must(net.Dial("tcp", addr)).Close()
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -73,7 +74,7 @@ func (s *server) listen(cfg *config.Config) error {
 		return err
 	}
 	if cfg.Listen != s.addr || s.current == nil {
-		err = s.moveTo(cfg.Listen, p)
+		err = s.rebind(cfg.Listen, p)
 	} else {
 		err = s.port.protect(p)
 	}
@@ -82,6 +83,20 @@ func (s *server) listen(cfg *config.Config) error {
 		s.names.Store(&names)
 	}
 	return err
+}
+
+// rebind is moveTo, also if the current server is in the way, as between 127.0.0.1:7379 and 0.0.0.0:7379.
+func (s *server) rebind(addr string, p *protection) error {
+	err := s.moveTo(addr, p)
+	if s.current == nil || !errors.Is(err, syscall.EADDRINUSE) {
+		return err
+	}
+	s.close(s.current)
+	_ = s.port.Close() // a server that has not begun to serve leaves its listener open
+	if err = s.moveTo(addr, p); err != nil {
+		return errors.Join(err, s.moveTo(s.addr, s.port.protection.Load()))
+	}
+	return nil
 }
 
 // moveTo replaces the current server with one at addr.
