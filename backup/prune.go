@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/keep"
 )
 
 // PruneOptions choose what is kept.
@@ -104,7 +105,7 @@ type Fate struct {
 
 // The lease that keeps two prunes apart.
 const (
-	pruneLease = "coordination/prune.lease.json"
+	pruneLease = keep.PruneLease
 	pruneTTL   = 2 * time.Minute
 )
 

@@ -22,6 +22,9 @@ const (
 	// janitors delete */snapshots/*. Released programs expect any kind of document below coordination/.
 	prefix     = object.CoordinationPrefix + "snapshots/"
 	timeLayout = "20060102T150405Z"
+
+	// PruneLease is the key of the lease that a running prune holds.
+	PruneLease = object.CoordinationPrefix + "prune.lease.json"
 )
 
 var nameForm = regexp.MustCompile(`^` + prefix + `(\w{26})-(\w{16})-(\w{16})-([\w-]{128})\.json$`)

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 )
 
 // Releases up to 0.5.0 remove kept backups, and store no version. So later ones leave notes: keepsKey after a
@@ -50,4 +54,20 @@ func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
 		return fmt.Errorf("the prune of %s was that of an older steward", term.Time(last))
 	}
 	return nil
+}
+
+// AwaitRemoval returns once no prune can still be removing a backup whose keeps it has listed before this
+// call. A prune lists them just before each removal, so a longer prune need not end.
+func AwaitRemoval(ctx context.Context, r *repo.Repo, say func()) error {
+	const longestRemoval = time.Minute
+	say = sync.OnceFunc(say)
+	_, err := wait.Until(ctx, time.Second, longestRemoval, func() (bool, error) {
+		held, err := lease.Peek(ctx, r.Store(), keep.PruneLease)
+		if err != nil || held.Until.Before(time.Now()) {
+			return true, err
+		}
+		say()
+		return false, nil
+	})
+	return err
 }

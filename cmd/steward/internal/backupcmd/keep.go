@@ -97,6 +97,9 @@ func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	k, err := o.put(ctx, s, r, d.Manifest.ID)
+	if err == nil {
+		err = pruning.AwaitRemoval(ctx, r, func() { s.Note("a prune is running; waiting up to a minute for it") })
+	}
 	if m := d.Manifest; err == nil { // a prune may have removed the backup meanwhile
 		_, err = r.Inspect(ctx, repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID})
 	}
