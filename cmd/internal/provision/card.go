@@ -82,7 +82,7 @@ func (c Card) Script() (string, error) {
 		}
 		return b.String(), nil
 	}
-	comment("On a new master with etcd installed, whether or not others still work, as root:")
+	comment("On a new master with etcd installed, as root (or from elsewhere, with --ssh HOSTS):")
 	comment("steward recover --card-file FILE")
 	return b.String(), nil
 }

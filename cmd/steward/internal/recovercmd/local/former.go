@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
@@ -14,10 +13,6 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/statefile"
 )
-
-// formerAge is how long voters stay expected. One may come back, and be removed on purpose, without this
-// machine's knowledge.
-const formerAge = 7 * 24 * time.Hour
 
 // formerMark has the voters that are expected back. Each etcd of the machine has its own.
 func formerMark(c *command.Call) string {
@@ -41,8 +36,7 @@ func noteFormer(c *command.Call, voters []incident.Member) error {
 
 func readFormer(c *command.Call) ([]incident.Member, error) {
 	file := filepath.Join(marksOf(c).dir, formerMark(c))
-	info, err := os.Lstat(file)
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && time.Since(info.ModTime()) > formerAge) {
+	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	voters, err := statefile.Read[[]incident.Member](filepath.Split(file))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
@@ -27,6 +28,8 @@ func TestReadFormer(t *testing.T) {
 			t.Errorf("without the file: got %v, %v", got, err)
 		}
 		forge.Must(0, noteFormer(c, voters))
+		lastYear := time.Now().AddDate(-1, 0, 0)
+		forge.Must(0, os.Chtimes(filepath.Join(marksOf(c).dir, formerMark(c)), lastYear, lastYear))
 		got, err = readFormer(c)
 		if !slices.Equal(got, voters) || err != nil {
 			t.Errorf("got %v, %v, want %v", got, err, voters)
