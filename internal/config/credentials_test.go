@@ -3,7 +3,13 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/integration/forge"
 )
 
 // TestCredentialsOfClusters: a cluster's own credentials come before those for all, and neither is mixed with
@@ -77,6 +83,36 @@ func TestCredentialsWithoutSystemd(t *testing.T) {
 		if got.S3.AccessKeyIDFile != c.keys || got.S3.CAFile != c.ca {
 			t.Errorf("%s: keys %q, CA %q, want %q, %q", name, got.S3.AccessKeyIDFile, got.S3.CAFile, c.keys,
 				c.ca)
+		}
+	}
+}
+
+// TestUnitsLoadTheCredentials: a name that a unit lacks works for root's commands, and not for the service.
+func TestUnitsLoadTheCredentials(t *testing.T) {
+	for unit, fields := range map[string]string{
+		"stewardd.service":    ".",
+		"steward-kit.service": `^(s3\.|azure\.|encryption\.recipients)`, // a kit is only encrypted and stored
+	} {
+		var want []string
+		for field, name := range credentialNames {
+			if regexp.MustCompile(fields).MatchString(field) {
+				want = append(want, name)
+			}
+		}
+		slices.Sort(want)
+		text := string(forge.Must(os.ReadFile("../../systemd/" + unit)))
+		for _, line := range []string{
+			`(?m)^LoadCredential=(?:(.*):/etc/steward/credentials/|(etcd-.*):/etc/kubernetes/)`,
+			`(?m)^SetCredential=(.*):\\n()$`,
+		} {
+			var got []string
+			for _, m := range regexp.MustCompile(line).FindAllStringSubmatch(text, -1) {
+				got = append(got, m[1]+m[2])
+			}
+			slices.Sort(got)
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("%s, lines %s (-want +got):\n%s", unit, line, diff)
+			}
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"etcd-steward/internal/config"
 )
 
-// kitDropIn passes Azure's secret to the unit that stores the node kit.
+// kitDropIn was written by release 0.6.0, whose units did not load Azure's secrets.
 const kitDropIn = "/etc/systemd/system/steward-kit.service.d/50-setup.conf"
 
 var azureCredentials = []string{config.AzureKeyCredential, config.AzureTokenCredential}
@@ -43,18 +43,6 @@ func (l *AzureLogin) files() (files []File) {
 		files = append(files, f)
 	}
 	return files
-}
-
-// unitLines returns what passes the credentials to a unit. A unit would not start without their fallbacks.
-func (l *AzureLogin) unitLines() (lines string) {
-	if l == nil || l.Secret == nil {
-		return ""
-	}
-	for _, name := range azureCredentials {
-		lines += "LoadCredential=" + name + ":" + path.Join(credentialsDir, name) + "\n" +
-			"SetCredential=" + name + ":\\n\n"
-	}
-	return lines
 }
 
 func (e *editor) setAzure(l *AzureLogin) {

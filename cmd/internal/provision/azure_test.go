@@ -48,7 +48,7 @@ func TestAzureFiles(t *testing.T) {
 	key, isSetAside := content[path.Join(credentialsDir, config.AzureKeyCredential)]
 	if content[token] != "sig=a&sv=1\n" || key != "" || !isSetAside ||
 		!strings.HasPrefix(content[config.DefaultPath], "store: az://backups\nazure: {account: prod}\n") ||
-		!strings.Contains(content[serviceDropIn], token) || !strings.Contains(content[kitDropIn], token) {
+		content[serviceDropIn]+content[kitDropIn] != "" {
 		t.Errorf("got the files %q", content)
 	}
 }

@@ -194,7 +194,7 @@ func credentials(a Answers) (files []File) {
 	return files
 }
 
-// dropIns returns the changes of the shipped units, which know kubeadm's files and an S3 store.
+// dropIns returns the changes of the shipped units, which know kubeadm's files, and no directory as a store.
 func dropIns(a Answers) []File {
 	var unit, service, watch string
 	if dir := store.Directory(a.Store); dir != "" {
@@ -224,9 +224,5 @@ func dropIns(a Answers) []File {
 		}
 		return f
 	}
-	secret := a.Azure.unitLines()
-	return []File{
-		dropIn(serviceDropIn, unit+"[Service]\n", service+secret), dropIn(watcherDropIn, "[Path]\n", watch),
-		dropIn(kitDropIn, "[Service]\n", secret),
-	}
+	return []File{dropIn(serviceDropIn, unit+"[Service]\n", service), dropIn(watcherDropIn, "[Path]\n", watch)}
 }
