@@ -13,6 +13,8 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
+
+	"etcd-steward/internal/backup/azure"
 )
 
 // azureSkewMax is how far the date of a request with an account key may be from Azure's clock.
@@ -124,14 +126,11 @@ func (l *azureLogin) examineRefusal(refusal *azcore.ResponseError) failure {
 
 // lapse says why a SAS token is not valid at the store's time; "" if its dates are no cause.
 func lapse(token string, now time.Time) string {
-	query, _ := url.ParseQuery(token)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} {
-		if end, err := time.Parse(layout, query.Get("se")); err == nil && !now.Before(end) {
-			return "the SAS token expired at " + end.UTC().Format(time.RFC3339)
-		}
-		if start, err := time.Parse(layout, query.Get("st")); err == nil && now.Before(start) {
-			return "the SAS token is not valid before " + start.UTC().Format(time.RFC3339)
-		}
+	switch start, end := azure.Validity(token); {
+	case !end.IsZero() && !now.Before(end):
+		return "the SAS token expired at " + end.Format(time.RFC3339)
+	case now.Before(start):
+		return "the SAS token is not valid before " + start.Format(time.RFC3339)
 	}
 	return ""
 }

@@ -35,6 +35,8 @@ var untypedAdvice = map[health.Kind]string{
 	"key-untrusted":       "followed in cmd/stewardd: TestLostKey",
 	"keys-dropped":        "its restore takes a master; cmd/stewardd: TestDeletedKeys checks the revision",
 	"example-keys":        "advises no command of steward",
+	"token-expires":       "advises no command of steward",
+	"credential-unused":   "advises no command of steward",
 	"record-spooled":      "advises no command of steward",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
 	"retention":           "its advice comes from cmd/internal/backup/pruning",

@@ -39,6 +39,14 @@ func checkConfig(c *cli.Context) error {
 				"until another machine verifies the backups: set prune.without_identity to true")
 		}
 	}
+	for _, cp := range cfg.Copies {
+		if err := daemon.CheckCopy(cp); err != nil {
+			warnings = append(warnings, fmt.Sprintf("copy %s will receive no backups: %v", cp.Name, err))
+		}
+	}
+	for _, name := range config.Credentials(cfg).Unused {
+		warnings = append(warnings, "nothing uses the credential "+name)
+	}
 	_, err = io.WriteString(c.App.Writer, text)
 	for _, warning := range warnings {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "warning: "+warning)

@@ -101,6 +101,9 @@ func (t TLS) secret(cluster string) secretFile {
 
 func (c *Config) checkSecrets() error {
 	for _, s := range c.secretFiles() {
+		if strings.HasPrefix(s.field, "copies[") || c.ignoresS3(s.field) {
+			continue // storeConfig checks the file, and no backup depends on it
+		}
 		if err := c.checkSecret(s); err != nil {
 			return err
 		}

@@ -166,8 +166,8 @@ func (c *checker) checkAzure(at string, a Azure) {
 		}
 	}
 	switch {
-	case len(logins) > 1:
-		c.reject(logins[1], "cannot be combined with %s (%s)", logins[0], c.origin(logins[0]))
+	case len(logins) > 1 && a.Identity != "": // checkLogin compares the files
+		c.reject(at+".identity", "cannot be combined with %s (%s)", logins[0], c.origin(logins[0]))
 	case a.Identity == "" && a.ClientID != "":
 		c.reject(at+".client_id", "requires identity")
 	case a.Identity != "" && strings.HasPrefix(a.Endpoint, "http:"):

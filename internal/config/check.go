@@ -41,6 +41,7 @@ func (c *Config) check(etcdLater bool) Problems {
 	k.checkStore("", c.Store)
 	k.checkS3("s3", c.S3)
 	k.checkAzure("azure", c.Azure)
+	k.checkLogin("", c.S3, c.Azure)
 	k.checkCopies()
 	k.checkEncryption()
 	k.checkNotify()
@@ -177,6 +178,21 @@ func (c *checker) checkStore(block, url string) {
 	c.reject(at, "not applicable: the store is the directory %s", url)
 }
 
+// checkLogin checks that the secrets of the store at a path fit together. For a copy, only storeConfig calls
+// it: a copy's secrets must not stop the first store's backups.
+func (c *checker) checkLogin(block string, s S3, a Azure) {
+	if at := join(block, "s3"); !c.ignoresS3(at + ".") {
+		c.checkPair(at, "access_key_id_file", "secret_access_key_file", s.AccessKeyIDFile != "",
+			s.SecretAccessKeyFile != "")
+		if s.SessionTokenFile != "" && s.AccessKeyIDFile == "" {
+			c.reject(at+".session_token_file", "requires access_key_id_file and secret_access_key_file")
+		}
+	}
+	if key := join(block, "azure.key_file"); a.KeyFile != "" && a.SASTokenFile != "" {
+		c.reject(join(block, "azure.sas_token_file"), "cannot be combined with %s (%s)", key, c.origin(key))
+	}
+}
+
 func (c *checker) checkS3(at string, s S3) {
 	if s.Endpoint != "" {
 		if err := store.CheckEndpoint(s.Endpoint); err != nil {
@@ -184,11 +200,6 @@ func (c *checker) checkS3(at string, s S3) {
 		} else if strings.HasPrefix(s.Endpoint, "http:") && s.CAFile != "" {
 			c.reject(at+".ca_file", "not applicable to a plain http endpoint")
 		}
-	}
-	c.checkPair(at, "access_key_id_file", "secret_access_key_file", s.AccessKeyIDFile != "",
-		s.SecretAccessKeyFile != "")
-	if s.SessionTokenFile != "" && s.AccessKeyIDFile == "" {
-		c.reject(at+".session_token_file", "requires access_key_id_file and secret_access_key_file")
 	}
 	if s.Profile != "" && c.given(at+".access_key_id_file") {
 		c.reject(at+".profile", "cannot be combined with access_key_id_file")

@@ -41,6 +41,10 @@ func (c *Config) StoreConfig() (store.Config, error) {
 
 // storeConfig is StoreConfig for the settings in the block at a path.
 func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Config, error) {
+	login := &checker{Config: c}
+	if login.checkLogin(block, s3, a); login.problems != nil {
+		return store.Config{}, fail.New(fail.Usage, login.problems, "")
+	}
 	if ability.OfURL(url).Settings == ability.Azure {
 		return c.azureConfig(url, a, join(block, "azure"))
 	}
@@ -66,7 +70,9 @@ func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Co
 		{at + ".session_token_file", s3.SessionTokenFile, &s.SessionToken},
 	} {
 		text, err := c.readSecret(k.field, k.path)
-		if err != nil {
+		if err != nil && c.ignoresS3(k.field) {
+			return store.Config{URL: url}, nil
+		} else if err != nil {
 			return store.Config{}, err
 		}
 		*k.to = string(text)

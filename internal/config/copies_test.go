@@ -24,7 +24,10 @@ func TestCopiesRejected(t *testing.T) {
 		`[{store: /a, s3: {region: x}}]`:                    "copies[0].s3: not applicable",
 		`[{store: s3://b/c, s3: {access_key_id_file: /k}}]`: "must be set together",
 	} {
-		_, err := resolve(t, small+"copies: "+list+"\n", Options{})
+		c, err := resolve(t, small+"copies: "+list+"\n", Options{})
+		if err == nil && strings.Contains(list, "access_key") {
+			_, err = c.Stores().Using(defaultCopy).StoreConfig()
+		}
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", list, err, want)
 		}

@@ -2,14 +2,20 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/backup/ability"
+	"etcd-steward/internal/backup/azure"
+	"etcd-steward/internal/config/credential"
 	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/input"
 )
 
 // credentialNames are the credentials of systemd's LoadCredential= (systemd.exec(5)) that stand for fields
@@ -54,43 +60,99 @@ func (r *resolver) applyCredentials() {
 			return
 		}
 	}
-	otherKeys := own && (r.given("s3.profile") || r.KeysVariable() != "") // the user's, not the daemon's
-	withoutLogin := r.azureBlocksWithoutLogin()
-	ownTLS := map[string]bool{}
+	otherKeys := r.given("s3.profile") || own && r.KeysVariable() != "" // the user's, not the daemon's
+	needless, withoutLogin, used := r.needlessFields(dir), r.azureBlocksWithoutLogin(), map[string]bool{}
+	ownTLS := map[string]bool{} // files of two sources do not fit each other
 	for _, cl := range r.Clusters {
-		ownTLS[cl.at] = cl.TLS != (TLS{ServerName: cl.TLS.ServerName}) || !allHTTPS(cl.Endpoints)
+		ownTLS[cl.at+".tls"] = cl.TLS != (TLS{ServerName: cl.TLS.ServerName}) || !allHTTPS(cl.Endpoints)
 	}
 	eachLeaf(reflect.ValueOf(r.Config).Elem(), "", func(path string, v reflect.Value) {
 		name, ok := credentialNames[anyCluster(path)]
-		if !ok || r.given(path) || otherKeys && strings.HasPrefix(name, "s3-") && name != "s3-ca" {
+		if ok {
+			used[filepath.Base(v.String())] = true // the configuration can name a credential's file
+		}
+		if !ok || needless[path] || needless[parent(path)] {
 			return
 		}
-		if strings.Contains(name, "azure-") && !slices.Contains(withoutLogin, parent(path)) {
-			return
-		}
-		names := []string{name}
-		if strings.HasPrefix(path, "copies[") {
-			names = r.copyCredentials(path, name)
-		}
-		if i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool {
-			return strings.HasPrefix(path, cl.at+".")
-		}); i >= 0 {
-			if ownTLS[r.Clusters[i].at] && strings.Contains(path, ".tls.") {
-				return // files of two sources do not fit each other
-			}
-			names = []string{name + "." + r.Clusters[i].Name, name}
-			if name == pingCredential && i > 0 {
-				names = names[:1]
-			}
-		}
-		for _, name := range names {
-			if file := filepath.Join(dir, name); !isBlank(file) {
+		isSet := ownTLS[parent(path)] || otherKeys && strings.HasPrefix(name, "s3-") && name != "s3-ca" ||
+			strings.Contains(name, "azure-") && !slices.Contains(withoutLogin, parent(path))
+		for _, name := range r.credentialsOf(path, name) {
+			// Beside another kind of store, the S3 keys still serve `backup copy --to s3://...`.
+			used[name] = used[name] || !r.ignoresS3(path)
+			if file := filepath.Join(dir, name); !isSet && !r.given(path) && !isBlank(file) {
 				v.SetString(file)
 				r.origins[path] = Origin{Kind: originCredential, Name: name}
-				return
 			}
 		}
 	})
+	for _, name := range slices.Sorted(maps.Values(credentialNames)) {
+		if !used[name] && r.Store != "" && !r.overridden("store") && !isBlank(filepath.Join(dir, name)) {
+			r.unused = append(r.unused, name)
+		}
+	}
+}
+
+// credentialsOf returns the names that the credential of a field can have, the preferred one first.
+func (r *resolver) credentialsOf(path, name string) []string {
+	if strings.HasPrefix(path, "copies[") {
+		return r.copyCredentials(path, name)
+	}
+	switch i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool { return strings.HasPrefix(path, cl.at+".") }); {
+	case i < 0:
+		return []string{name}
+	case name == pingCredential && i > 0:
+		return []string{name + "." + r.Clusters[i].Name}
+	default:
+		return []string{name + "." + r.Clusters[i].Name, name}
+	}
+}
+
+// needlessFields returns the fields and blocks that the other settings have no use for. A credential would
+// only make the configuration invalid there, and so stop the backups.
+func (r *resolver) needlessFields(dir string) map[string]bool {
+	lacks := func(field string) bool {
+		return !r.given(field) && isBlank(filepath.Join(dir, credentialNames[field]))
+	}
+	needless := map[string]bool{
+		"azure":                      ability.OfURL(r.Store).Settings != ability.Azure,
+		"s3.session_token_file":      lacks("s3.access_key_id_file"),
+		"s3.ca_file":                 strings.HasPrefix(r.S3.Endpoint, "http:"),
+		"encryption.recipients_file": r.Encryption.None,
+		// Pages that other machines can reach must not lose a protection that is half configured.
+		"listen_tls": (lacks("listen_tls.cert") || lacks("listen_tls.key")) &&
+			!r.ListenTLS.Exposes(cmp.Or(r.Listen, defaults["listen"])),
+	}
+	for _, cp := range r.Copies {
+		needless[cp.at+".s3.ca_file"] = strings.HasPrefix(cp.S3.Endpoint, "http:")
+	}
+	for _, cl := range r.Clusters {
+		needless[cl.at+".password_file"] = cl.Username == ""
+	}
+	return needless
+}
+
+// ignoresS3 reports whether a field is in the block s3, beside a store of another kind.
+func (c *Config) ignoresS3(field string) bool {
+	return strings.HasPrefix(field, "s3.") && c.Store != "" && ability.OfURL(c.Store).Settings != ability.S3
+}
+
+// Credentials returns what health judges. It reads the SAS tokens.
+func Credentials(c *Config) credential.Facts {
+	facts := credential.Facts{Unused: c.unused}
+	for _, cp := range append([]Copy{{Store: c.Store, Azure: c.Azure}}, c.Stores().Spares()...) {
+		file := cp.Azure.SASTokenFile
+		if file == "" || input.IsPipe(file) || ability.OfURL(cp.Store).Settings != ability.Azure {
+			continue
+		}
+		token, _ := azure.Settings(cp.Azure).ReadSecret() // opening the store reports the error
+		if from := c.origin(join(cp.at, "azure.sas_token_file")); from.Kind == originCredential {
+			file = filepath.Join(credentialsDir, from.Name) // the daemon reads systemd's copy
+		}
+		if _, end := azure.Validity(token); !end.IsZero() {
+			facts.Tokens = append(facts.Tokens, credential.Token{Copy: cp.Name, File: file, End: end})
+		}
+	}
+	return facts
 }
 
 // KeysVariable returns the environment variable that the S3 keys come from; "" if there is none, or if the

@@ -5,10 +5,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 )
 
@@ -113,6 +115,29 @@ func TestUnitsLoadTheCredentials(t *testing.T) {
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("%s, lines %s (-want +got):\n%s", unit, line, diff)
 			}
+		}
+	}
+}
+
+// TestCredentialsStillRefused: only a copy or an unused credential is spared. The first store must not fall
+// back to another login, and pages on the network must not lose their protection.
+func TestCredentialsStillRefused(t *testing.T) {
+	for _, c := range []struct{ text, names, want string }{
+		{small, "s3-access-key-id", "must be set together"},
+		{inAzure + "encryption: {none: true}", "azure-key azure-sas-token", "cannot be combined"},
+		{small + "listen: ':1'", "listen-token", "requires cert and key"},
+		{small + "listen: ':1'", "listen-cert listen-token", "must be set together"},
+	} {
+		dir := t.TempDir()
+		for name := range strings.FieldsSeq(c.names) {
+			fixture.Put(t, dir, name, "x")
+		}
+		cfg, err := resolve(t, c.text, Options{LookupEnv: env(map[string]string{"CREDENTIALS_DIRECTORY": dir})})
+		if err == nil {
+			err = cfg.checkDaemon().err()
+		}
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s with %s: got %v, want %q", c.text, c.names, err, c.want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/config/credential"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/upkeep"
 )
@@ -117,7 +118,12 @@ type Backup struct {
 	upkeepFacts //nolint:unused // aside.Of reads it
 }
 
-type upkeepFacts = aside.Value[upkeep.Facts] //nolint:unused // aside.Of reads it
+type upkeepFacts = aside.Value[backupFacts] //nolint:unused // aside.Of reads it
+
+type backupFacts struct {
+	upkeep.Facts
+	Credentials credential.Facts
+}
 
 // A Refusal names an object that a restore would not use because of its signature.
 type Refusal struct {
@@ -145,6 +151,7 @@ type backupJudge struct {
 
 func (b backupJudge) judgeAll() {
 	b.judgeExampleKeys()
+	b.judgeCredentials()
 	if !b.Configured {
 		b.add(Info, "backup-not-configured", 0, draft{
 			Text: "no store is configured: the state of the backups is unknown",

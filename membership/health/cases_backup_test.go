@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/config/credential"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/upkeep"
@@ -330,6 +331,20 @@ var backupCases = []judgeCase{
 	},
 	{"a rename", renamed(true), []finding{{Warning, "cluster-renamed", "", "s3://b/main", "setup --join"}}},
 	{"a rename after setup", renamed(false), []finding{{Info, "cluster-renamed", "", "s3://b/main", "setup --card"}}},
+	{"a token for a year", withToken("", 365*day), nil},
+	{"a token for 30 days", withToken("", 30*day), []finding{{Info, "token-expires", "", "until", "in /token"}}},
+	{"a token for 14 days", withToken("", 14*day), []finding{{Warning, "token-expires", "", "until", "in /token"}}},
+	{"a copy's old token", withToken("a", -day), []finding{{Warning, "token-expires", "", "until", "in /token"}}},
+	{
+		"an unused credential", func(in *Input) { aside.Of(in.Backup).Credentials.Unused = []string{"copy-ca"} },
+		[]finding{{Info, "credential-unused", "", "copy-ca", "remove"}},
+	},
+}
+
+func withToken(ofCopy string, left time.Duration) func(*Input) {
+	return func(in *Input) {
+		aside.Of(in.Backup).Credentials.Tokens = []credential.Token{{Copy: ofCopy, File: "/token", End: now.Add(left)}}
+	}
 }
 
 func renamed(needsSetup bool) func(*Input) {

@@ -173,7 +173,9 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("key-untrusted", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
 	// warning: The configuration has a key from a published example.
 	row("example-keys", trait.OfBackups),
-	// warning: A copy is unreadable, or holds another repository.
+	// info at 30 days, warning at 14: The SAS token of the store or of a copy expires soon.
+	row("token-expires", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
+	// warning: A copy is unreadable, cannot log in, or holds another repository.
 	row("copy-store", trait.OfBackups, trait.Published),
 	// warning at 2 intervals (2 days): A copy is behind.
 	row("copy-lag", trait.OfBackups, trait.Published),
@@ -216,6 +218,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("kit-none", trait.OfBackups),
 	// info: Nobody has chosen whether this master's kit includes the CA keys.
 	row("kit-ca-keys", trait.OfBackups, trait.Published),
+	// info: This machine has a credential that its configuration has no use for.
+	row("credential-unused", trait.OfBackups, trait.PerHost, trait.Published),
 	// info: Another etcd on this machine belongs to no configured cluster.
 	row("etcd-unprotected", trait.OfBackups),
 	// warning: A job of some master's stewardd is failing.

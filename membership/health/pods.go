@@ -58,6 +58,8 @@ func (j *judge) adviceInPods(k Kind, id uint64) hint.Text {
 			"in a copy that has the original's store, the members shown here are the original's")
 	case "certificate", "tls":
 		return hint.Plain("put valid certificates into the Secret, and restart the pods one at a time")
+	case "token-expires":
+		return hint.Plain("put a new token into the Secret")
 	case "clock":
 		return hint.Plain("check the time synchronisation of the nodes")
 	case BackupStale, "record-lag", "record-spooled", "retention", "standby-stale", "daemon-none",

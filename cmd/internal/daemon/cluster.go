@@ -133,9 +133,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 			return nil, err
 		}
 	}
-	if c.copies, err = prepareCopies(c, cfg); err != nil {
-		return nil, err
-	}
+	c.copies = prepareCopies(c, cfg)
 	if c.host, err = os.Hostname(); err != nil {
 		return nil, fmt.Errorf("get the host name: %w", err)
 	}

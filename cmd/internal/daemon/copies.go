@@ -33,7 +33,6 @@ var (
 type copying struct {
 	cluster *cluster
 	cfg     config.Copy
-	store   store.Config
 	wake    chan struct{} // makes observe compare the stores now
 	gauge   replica.Gauge
 }
@@ -46,16 +45,20 @@ type copyState struct {
 	lag   *copies.Lag // of the last comparison that succeeded; nil if none did
 }
 
-func prepareCopies(c *cluster, cfg *config.Config) (all []*copying, err error) {
+func prepareCopies(c *cluster, cfg *config.Config) (all []*copying) {
 	for _, cp := range cfg.Copies {
-		sc, err := cp.StoreConfig()
-		if err != nil {
-			return nil, err
-		}
-		sc.Limits = c.limits.OfStore()
-		all = append(all, &copying{cluster: c, cfg: cp, store: sc, wake: make(chan struct{}, 1)})
+		all = append(all, &copying{cluster: c, cfg: cp, wake: make(chan struct{}, 1)})
 	}
-	return all, nil
+	return all
+}
+
+// CheckCopy returns an error for a copy that this daemon cannot use, whatever its server answers.
+func CheckCopy(cp config.Copy) error {
+	sc, err := cp.StoreConfig()
+	if err != nil {
+		return err
+	}
+	return checkStore(sc)
 }
 
 // copyJobs returns the jobs of all copies. Their leases are in the first store.
@@ -76,14 +79,24 @@ func copyJobs(c *cluster) (all []job) {
 // open opens the copy's repository for a job. Lists of allowed signers apply from the first store alone: the
 // copy's may be older.
 func (cp *copying) open(ctx context.Context) (*repo.Repo, error) {
-	if err := checkStore(cp.store); err != nil {
+	if err := CheckCopy(cp.cfg); err != nil {
 		return nil, err
 	}
-	r, err := copies.Open(ctx, cp.store, cp.cluster.name, nil)
+	r, err := cp.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return r.Trusting(cp.cluster.trust), nil
+}
+
+// connect reads the copy's secrets at each attempt: a bad one must not keep the daemon from starting.
+func (cp *copying) connect(ctx context.Context) (*repo.Repo, error) {
+	sc, err := cp.cfg.StoreConfig()
+	if err != nil {
+		return nil, err
+	}
+	sc.Limits = cp.cluster.limits.OfStore()
+	return copies.Open(ctx, sc, cp.cluster.name, nil)
 }
 
 // fill copies what the copy lacks. It does without withBackups, whose listing costs more than the whole job.
@@ -194,7 +207,7 @@ func (cp *copying) observe(loop context.Context) {
 
 func (cp *copying) measure(ctx context.Context) (copies.Lag, error) {
 	first, errFirst := cp.openFirst(ctx)
-	second, errSecond := copies.Open(ctx, cp.store, cp.cluster.name, nil)
+	second, errSecond := cp.connect(ctx)
 	if err := errors.Join(errFirst, errSecond); err != nil {
 		return copies.Lag{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"time"
 
 	"etcd-steward/internal/input"
 )
@@ -124,4 +125,24 @@ func (s Settings) checkOrigin(f saved) error {
 		return fmt.Errorf("is for the server %s: set azure.endpoint", at.Host)
 	}
 	return nil
+}
+
+// Validity returns the dates of a SAS token. Either is zero if the token lacks it, as with a stored access
+// policy. A user delegation token also ends with its key.
+func Validity(token string) (start, end time.Time) {
+	query, _ := url.ParseQuery(token)
+	date := func(field string) time.Time {
+		// The forms of learn.microsoft.com/rest/api/storageservices/formatting-datetime-values.
+		for _, clock := range []string{"T15:04:05Z07:00", "T15:04Z07:00", "T15:04:05", "T15:04", ""} {
+			if at, err := time.Parse(time.DateOnly+clock, query.Get(field)); err == nil {
+				return at.UTC()
+			}
+		}
+		return time.Time{}
+	}
+	end = date("se")
+	if key := date("ske"); !key.IsZero() && key.Before(end) {
+		end = key
+	}
+	return date("st"), end
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf16"
 )
 
@@ -73,6 +74,24 @@ func TestReadSecret(t *testing.T) {
 				(!strings.Contains(err.Error(), c.problem) || HoldsSecret(err.Error())) {
 				t.Errorf("%q: got %q, %v; want %q, %q", text, got, err, c.want, c.problem)
 			}
+		}
+	}
+}
+
+func TestValidity(t *testing.T) {
+	for token, want := range map[string]string{
+		"se=2030-01-02":                      "2030-01-02T00:00:00Z",
+		"se=2030-01-02T03%3A04Z":             "2030-01-02T03:04:00Z",
+		"se=2030-01-02T03:04":                "2030-01-02T03:04:00Z",
+		"se=2030-01-02T03:04:05":             "2030-01-02T03:04:05Z",
+		"se=2030-01-02T03:04:05.1234567Z":    "2030-01-02T03:04:05Z",
+		"se=2030-01-02T03:04:05%2B01:00":     "2030-01-02T02:04:05Z",
+		"se=2030-01-02&ske=2030-01-01":       "2030-01-01T00:00:00Z",
+		"se=2030-01-02&ske=2030-01-03":       "2030-01-02T00:00:00Z",
+		"si=policy&st=2030-01-01&sv=1&sig=a": "0001-01-01T00:00:00Z",
+	} {
+		if _, end := Validity(token); end.Format(time.RFC3339) != want {
+			t.Errorf("%s: got %v, want %s", token, end, want)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	if err := k.readLoss(ctx, rd); err != nil {
 		return f, err
 	}
-	b.ExampleKeys = config.ExampleKeys(k.Config)
+	b.ExampleKeys, aside.Of(b).Credentials = config.ExampleKeys(k.Config), config.Credentials(k.Config)
 	b.UntrustedKey, b.Spooled = k.untrustedKey(rd), k.spooledBeyond(c)
 	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
 	if name := k.masterName(); !k.Config.Encryption.None && !slices.Contains(b.Kits, name) {

@@ -87,6 +87,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		k.AddDaemon(in.Backup, own)
 		in.Backup.Unprotected = k.unprotected()
 		in.Backup.ExampleKeys = config.ExampleKeys(k.Config) // also if the store was not read
+		aside.Of(in.Backup).Credentials = config.Credentials(k.Config)
 	}
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)
