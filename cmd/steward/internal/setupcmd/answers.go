@@ -201,10 +201,10 @@ func (u *setupRun) askName(ctx context.Context) error {
 func (u *setupRun) askStore(ctx context.Context) (err error) {
 	if u.Config.Store == "" && !u.Interactive() {
 		return fail.New(fail.Usage, errors.New("no store configured"),
-			"add --store s3://bucket/prefix, or --store with a directory")
+			"add --store with s3://bucket/prefix, az://container/prefix, or a directory")
 	}
 	if u.Config.Store == "" {
-		const prompt = "Store for backups (s3://bucket/prefix, or a directory):"
+		const prompt = "Store for backups (s3://bucket/prefix, az://container/prefix, or a directory):"
 		if err := u.askFlag(ctx, &u.Flags.Store, prompt); err != nil {
 			return err
 		}
@@ -298,11 +298,11 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	case profile:
 		return u.Usage("no keys found in %s", place)
 	case u.Interactive():
-		roles := "only the permissions of the role backup"
+		rights := "to read, write, list and delete in the bucket, until you harden the cluster"
 		if a.Janitor {
-			roles = "the permissions of the roles janitor and restore"
+			rights = "the permissions of the roles janitor and restore"
 		}
-		u.Note("stewardd keeps the following keys. It needs %s (docs/start/hardening.md).", roles)
+		u.Note("stewardd keeps the following keys. It needs %s (docs/start/hardening.md).", rights)
 		err = u.askKeys(ctx)
 		a.Keys = u.typed.keys
 	}

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"path/filepath"
 	"strings"
+	"time"
 
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/backup/azure"
@@ -24,7 +25,17 @@ func (u *setupRun) findAzureLogin() error {
 	if !named("azure.key_file") && !named("azure.sas_token_file") {
 		u.answers.Azure.Secret = azure.In(&sc).Secret
 	}
+	if u.Config.Azure.SASTokenFile != "" {
+		u.Note("%s", describeToken(*azure.In(&sc).Secret))
+	}
 	return nil
+}
+
+func describeToken(token string) string {
+	if _, end := azure.Validity(token); !end.IsZero() {
+		return "the SAS token expires at " + end.Format(time.RFC3339) + ", and backups stop then (docs/backup/azure.md)"
+	}
+	return "the SAS token has no date: steward cannot warn before its stored access policy expires"
 }
 
 // azureJoinFlags returns the flags with which another master reaches the store. It needs a copy of the file.
