@@ -31,7 +31,7 @@ groups:
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdhistorybreak
       # Damage has its own alert, and explains one failing job: the one that found it.
       - alert: EtcdBackupWarning
-        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|retention-differs|cluster-renamed|signature|daemon-silent|verify-failed|record-gap|standby-stale|history-unchecked|key-untrusted|plan-open|job-failing"}) > 0 unless on (cluster, kind) (steward_health_findings{kind="job-failing"} == 1 and on (cluster) steward_verified_ok == 0)
+        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|retention-differs|cluster-renamed|signature|daemon-silent|verify-failed|record-gap|standby-stale|history-unchecked|key-untrusted|token-expires|plan-open|job-failing"}) > 0 unless on (cluster, kind) (steward_health_findings{kind="job-failing"} == 1 and on (cluster) steward_verified_ok == 0)
         for: 15m
         labels: {severity: warning}
         annotations:
