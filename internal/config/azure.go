@@ -102,10 +102,13 @@ func (c *Config) azureConfig(url string, a Azure, at string) (store.Config, erro
 		if f.path == "" {
 			continue
 		}
-		if err := c.checkSecret(f); err != nil {
-			return sc, err
+		secret, err := o.ParseSecret(string(c.azureSecret))
+		if c.azureSecret == "" || c.origin(f.field).Kind != originFlag {
+			if err := c.checkSecret(f); err != nil {
+				return sc, err
+			}
+			secret, err = o.ReadSecret()
 		}
-		secret, err := o.ReadSecret()
 		if err != nil {
 			return sc, c.fileError(f.field, err)
 		}

@@ -94,3 +94,20 @@ func TestAzureLogins(t *testing.T) {
 		}
 	}
 }
+
+// TestAzureSecretOfAnotherMachine: it stands in for the file of a flag, and never for that of a copy.
+func TestAzureSecretOfAnotherMachine(t *testing.T) {
+	cfg, err := resolve(t, inAzure+"azure: {account: prod}\n"+
+		"copies: [{store: 'az://backups', azure: {account: other, key_file: /none}}]", Options{
+		Flags: []Flag{{Name: "--azure-key-file", Field: "azure.key_file", Value: "/none"}}, AzureSecret: accountKey,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if sc, err := cfg.StoreConfig(); err != nil || *azure.In(&sc).Secret != accountKey {
+		t.Errorf("the store lacks the secret: %v", err)
+	}
+	if _, err := cfg.Copies[0].StoreConfig(); err == nil {
+		t.Error("the copy has got the first store's secret")
+	}
+}

@@ -48,6 +48,7 @@ type Config struct {
 	root      string // see Options.Root
 	// withoutBackups is the selected etcd if it belongs to no configured cluster, and no store was passed.
 	withoutBackups string
+	azureSecret    secret   // see Options.AzureSecret
 	unused         []string // see [credential.Facts]
 }
 

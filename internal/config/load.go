@@ -44,6 +44,8 @@ type Options struct {
 	Card []byte
 	// TakesCard allows a recovery card at Path.
 	TakesCard bool
+	// AzureSecret stands in for the content of the file that a flag names as Azure's key or token.
+	AzureSecret string
 	// text stands in for the content of the file.
 	text []byte
 	// Etcdctl honours etcdctl's variables: ETCDCTL_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD,
@@ -106,6 +108,7 @@ func Resolve(opts Options) (*Config, error) {
 	}
 	c := &Config{sources: sources{origins: map[string]Origin{}}, lookup: opts.LookupEnv}
 	c.ListenTLS.config, c.backedUp, c.root = c, opts.BackedUp, opts.Root
+	c.azureSecret = secret(opts.AzureSecret)
 	r := &resolver{Config: c, opts: opts}
 	if err := r.readFile(); err != nil {
 		return nil, err

@@ -33,7 +33,12 @@ func (s Settings) ReadSecret() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	secret, err := s.parseSecret(string(input.Text(raw)))
+	return s.ParseSecret(string(input.Text(raw)))
+}
+
+// ParseSecret is ReadSecret for the text of the file.
+func (s Settings) ParseSecret(text string) (string, error) {
+	secret, err := s.parseSecret(text)
 	if err != nil {
 		return "", fmt.Errorf("%s %w", s.SecretFile(), err)
 	}

@@ -53,12 +53,28 @@ func (r *run) readFiles(ctx context.Context) (err error) {
 		}
 		*f.into = string(input.Text(text))
 	}
-	err = r.parseFiles(keys)
+	err = cmp.Or(r.parseFiles(keys), r.readAzureSecret())
 	if err != nil {
 		return err
 	}
 	s.identities, err = (&command.Session{Call: r.Call, Config: &config.Config{}}).Identities()
 	return err
+}
+
+// readAzureSecret leaves a path to the masters if this machine has no such file, or none for this user.
+func (r *run) readAzureSecret() error {
+	path := cmp.Or(r.Flags.Azure.KeyFile, r.Flags.Azure.SASTokenFile)
+	if path == "" || len(r.options.hosts) == 0 {
+		return nil
+	}
+	text, err := input.ReadFile(path, input.MaxFile)
+	switch {
+	case err == nil:
+		r.Sources.AzureSecret = string(input.Text(text)) + "\n" // an empty file must not count as none
+	case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission):
+		return r.Usage("read the secret for Azure: %w", err)
+	}
+	return nil
 }
 
 func (r *run) parseFiles(keys string) (err error) {

@@ -1,12 +1,15 @@
 package recovercmd
 
 import (
+	"os"
 	"testing"
 
 	"filippo.io/age"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/forge"
+	"etcd-steward/internal/config"
 )
 
 // TestCheckIdentities has a recipient that was changed after the last backup.
@@ -38,6 +41,22 @@ func TestCheckIdentities(t *testing.T) {
 		err := checkIdentities(c.store, c.use, c.ids)
 		if (err == nil) != c.fits {
 			t.Errorf("case %d: got %v", i, err)
+		}
+	}
+}
+
+// TestAzureSecretIsReadHere also has a path that exists only on the masters.
+func TestAzureSecretIsReadHere(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/here", []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for flags, want := range map[config.Azure]string{
+		{KeyFile: dir + "/here"}: "secret\n", {SASTokenFile: dir + "/here"}: "secret\n", {KeyFile: dir + "/there"}: "",
+	} {
+		r := &run{Call: &command.Call{Flags: &command.Shared{Azure: flags}}, options: &options{hosts: []string{"m1"}}}
+		if err := r.readAzureSecret(); err != nil || r.Sources.AzureSecret != want {
+			t.Errorf("%+v: got %q, %v; want %q", flags, r.Sources.AzureSecret, err, want)
 		}
 	}
 }
