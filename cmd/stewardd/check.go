@@ -40,7 +40,7 @@ func checkConfig(c *cli.Context) error {
 		}
 	}
 	for _, cp := range cfg.Copies {
-		if err := daemon.CheckCopy(cp); err != nil {
+		if err := daemon.CheckCopy(cp.StoreConfig); err != nil {
 			warnings = append(warnings, fmt.Sprintf("copy %s will receive no backups: %v", cp.Name, err))
 		}
 	}

@@ -33,7 +33,8 @@ var (
 type copying struct {
 	cluster *cluster
 	cfg     config.Copy
-	wake    chan struct{} // makes observe compare the stores now
+	store   func() (store.Config, error) // reads the secrets
+	wake    chan struct{}                // makes observe compare the stores now
 	gauge   replica.Gauge
 }
 
@@ -47,14 +48,14 @@ type copyState struct {
 
 func prepareCopies(c *cluster, cfg *config.Config) (all []*copying) {
 	for _, cp := range cfg.Copies {
-		all = append(all, &copying{cluster: c, cfg: cp, wake: make(chan struct{}, 1)})
+		all = append(all, &copying{cluster: c, cfg: cp, store: cp.StoreConfig, wake: make(chan struct{}, 1)})
 	}
 	return all
 }
 
 // CheckCopy returns an error for a copy that this daemon cannot use, whatever its server answers.
-func CheckCopy(cp config.Copy) error {
-	sc, err := cp.StoreConfig()
+func CheckCopy(read func() (store.Config, error)) error {
+	sc, err := read()
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func copyJobs(c *cluster) (all []job) {
 // open opens the copy's repository for a job. Lists of allowed signers apply from the first store alone: the
 // copy's may be older.
 func (cp *copying) open(ctx context.Context) (*repo.Repo, error) {
-	if err := CheckCopy(cp.cfg); err != nil {
+	if err := CheckCopy(cp.store); err != nil {
 		return nil, err
 	}
 	r, err := cp.connect(ctx)
@@ -91,7 +92,7 @@ func (cp *copying) open(ctx context.Context) (*repo.Repo, error) {
 
 // connect reads the copy's secrets at each attempt: a bad one must not keep the daemon from starting.
 func (cp *copying) connect(ctx context.Context) (*repo.Repo, error) {
-	sc, err := cp.cfg.StoreConfig()
+	sc, err := cp.store()
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/store"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/meter"
@@ -36,8 +37,9 @@ func newCopiedSite(t *testing.T, last object.Revision) *copiedSite {
 	c := &cluster{
 		name: "main", log: slog.New(slog.DiscardHandler), storeCfg: s.first.Config(), trust: host.Policy(host),
 	}
+	second := func() (store.Config, error) { return s.second.Config(), nil }
 	for range 3 {
-		s.daemons = append(s.daemons, &copying{cluster: c, store: s.second.Config()})
+		s.daemons = append(s.daemons, &copying{cluster: c, store: second})
 	}
 	return s
 }
