@@ -102,10 +102,13 @@ func (c *Config) azureConfig(url string, a Azure, at string) (store.Config, erro
 		if f.path == "" {
 			continue
 		}
-		if err := c.checkSecret(f); err != nil {
-			return sc, err
+		secret, err := o.ParseSecret(string(c.azureSecret))
+		if c.azureSecret == "" || c.origin(f.field).Kind != originFlag {
+			if err := c.checkSecret(f); err != nil {
+				return sc, err
+			}
+			secret, err = o.ReadSecret()
 		}
-		secret, err := o.ReadSecret()
 		if err != nil {
 			return sc, c.fileError(f.field, err)
 		}
@@ -166,8 +169,8 @@ func (c *checker) checkAzure(at string, a Azure) {
 		}
 	}
 	switch {
-	case len(logins) > 1:
-		c.reject(logins[1], "cannot be combined with %s (%s)", logins[0], c.origin(logins[0]))
+	case len(logins) > 1 && a.Identity != "": // checkLogin compares the files
+		c.reject(at+".identity", "cannot be combined with %s (%s)", logins[0], c.origin(logins[0]))
 	case a.Identity == "" && a.ClientID != "":
 		c.reject(at+".client_id", "requires identity")
 	case a.Identity != "" && strings.HasPrefix(a.Endpoint, "http:"):

@@ -3,7 +3,15 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/forge"
 )
 
 // TestCredentialsOfClusters: a cluster's own credentials come before those for all, and neither is mixed with
@@ -77,6 +85,59 @@ func TestCredentialsWithoutSystemd(t *testing.T) {
 		if got.S3.AccessKeyIDFile != c.keys || got.S3.CAFile != c.ca {
 			t.Errorf("%s: keys %q, CA %q, want %q, %q", name, got.S3.AccessKeyIDFile, got.S3.CAFile, c.keys,
 				c.ca)
+		}
+	}
+}
+
+// TestUnitsLoadTheCredentials: a name that a unit lacks works for root's commands, and not for the service.
+func TestUnitsLoadTheCredentials(t *testing.T) {
+	for unit, fields := range map[string]string{
+		"stewardd.service":    ".",
+		"steward-kit.service": `^(s3\.|azure\.|encryption\.recipients)`, // a kit is only encrypted and stored
+	} {
+		var want []string
+		for field, name := range credentialNames {
+			if regexp.MustCompile(fields).MatchString(field) {
+				want = append(want, name)
+			}
+		}
+		slices.Sort(want)
+		text := string(forge.Must(os.ReadFile("../../systemd/" + unit)))
+		for _, line := range []string{
+			`(?m)^LoadCredential=(?:(.*):/etc/steward/credentials/|(etcd-.*):/etc/kubernetes/)`,
+			`(?m)^SetCredential=(.*):\\n()$`,
+		} {
+			var got []string
+			for _, m := range regexp.MustCompile(line).FindAllStringSubmatch(text, -1) {
+				got = append(got, m[1]+m[2])
+			}
+			slices.Sort(got)
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("%s, lines %s (-want +got):\n%s", unit, line, diff)
+			}
+		}
+	}
+}
+
+// TestCredentialsStillRefused: only a copy or an unused credential is spared. The first store must not fall
+// back to another login, and pages on the network must not lose their protection.
+func TestCredentialsStillRefused(t *testing.T) {
+	for _, c := range []struct{ text, names, want string }{
+		{small, "s3-access-key-id", "must be set together"},
+		{inAzure + "encryption: {none: true}", "azure-key azure-sas-token", "cannot be combined"},
+		{small + "listen: ':1'", "listen-token", "requires cert and key"},
+		{small + "listen: ':1'", "listen-cert listen-token", "must be set together"},
+	} {
+		dir := t.TempDir()
+		for name := range strings.FieldsSeq(c.names) {
+			fixture.Put(t, dir, name, "x")
+		}
+		cfg, err := resolve(t, c.text, Options{LookupEnv: env(map[string]string{"CREDENTIALS_DIRECTORY": dir})})
+		if err == nil {
+			err = cfg.checkDaemon().err()
+		}
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s with %s: got %v, want %q", c.text, c.names, err, c.want)
 		}
 	}
 }
