@@ -36,11 +36,13 @@ type master struct {
 	manner   local.Manner
 	// card is the recovery card that it gets for every request; "" if none.
 	card string
+	// azureSecret is passed in the same way.
+	azureSecret string
 }
 
 // Look returns what the machine knows with the card.
 func (m *master) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
-	secrets.Card = m.card
+	secrets.Card, secrets.AzureSecret = m.card, m.azureSecret
 	return m.Worker.Look(ctx, secrets)
 }
 
@@ -48,7 +50,7 @@ func (m *master) Look(ctx context.Context, secrets local.Secrets) (incident.Mast
 func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
 	opened func(command.OpenPlan),
 ) (local.Outcome, error) {
-	step.Manner, secrets.Card = m.manner, m.card
+	step.Manner, secrets.Card, secrets.AzureSecret = m.manner, m.card, m.azureSecret
 	return m.Worker.Do(ctx, step, secrets, opened)
 }
 
@@ -128,6 +130,7 @@ func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 	var g errgroup.Group
 	for _, m := range r.masters {
 		m.manner, m.card = r.manner(), cmp.Or(m.card, r.secrets.card)
+		m.azureSecret = r.Sources.AzureSecret
 		g.Go(func() error { return m.look(ctx) })
 	}
 	err := g.Wait()

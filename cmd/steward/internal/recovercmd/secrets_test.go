@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"context"
 	"os"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/integration/forge"
 	"etcd-steward/internal/config"
 )
@@ -58,5 +60,27 @@ func TestAzureSecretIsReadHere(t *testing.T) {
 		if err := r.readAzureSecret(); err != nil || r.Sources.AzureSecret != want {
 			t.Errorf("%+v: got %q, %v; want %q", flags, r.Sources.AzureSecret, err, want)
 		}
+	}
+}
+
+type lookingWorker struct {
+	recordingWorker
+	looked local.Secrets
+}
+
+func (w *lookingWorker) Look(_ context.Context, secrets local.Secrets) (incident.Master, error) {
+	w.looked = secrets
+	return incident.Master{}, nil
+}
+
+func TestAzureSecretIsPassedOn(t *testing.T) {
+	w := &lookingWorker{}
+	m := &master{Worker: w, card: "card"}
+	r := &run{Call: &command.Call{Flags: &command.Shared{}}, options: &options{hosts: []string{"m1"}}}
+	r.Sources.AzureSecret, r.masters = "secret", []*master{m}
+	forge.Must(r.look(t.Context()))
+	forge.Must(m.Do(t.Context(), local.Step{}, local.Secrets{}, ignorePlan))
+	if w.looked.AzureSecret != "secret" || w.secrets.AzureSecret != "secret" {
+		t.Errorf("the look got %q, and the step %q", w.looked.AzureSecret, w.secrets.AzureSecret)
 	}
 }

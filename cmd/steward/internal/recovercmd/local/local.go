@@ -4,6 +4,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,8 @@ type Secrets struct {
 	JoinCode   string         `json:"join_code,omitempty"`
 	// Card is the person's recovery card. It has no secret, but each request needs it.
 	Card string `json:"card,omitempty"`
+	// AzureSecret is that of [config.Options]. The agent of release 0.6.0 ignores it, and reads the file.
+	AzureSecret string `json:"azure_secret,omitempty"`
 }
 
 // A Step is an order, with what the person has added to it.
@@ -155,7 +158,9 @@ func (m *Machine) Session() (*command.Session, error) {
 }
 
 // useCard lets a request's card stand in for a configuration that is missing, also in the commands of steps.
+// Azure's secret likewise stands in for its file.
 func (m *Machine) useCard(s Secrets) {
+	m.Call.Sources.AzureSecret = cmp.Or(s.AzureSecret, m.Call.Sources.AzureSecret)
 	if s.Card != "" {
 		m.Call.Sources.Card = []byte(s.Card)
 	}
