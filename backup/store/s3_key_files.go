@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -98,6 +99,7 @@ func (o *S3Options) readKeyFiles() (changed bool) {
 		if err != nil {
 			return false
 		}
+		line = strings.TrimSpace(line)
 		changed = changed || line != *file.key
 		*file.key = line
 	}

@@ -75,7 +75,7 @@ func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Co
 		} else if err != nil {
 			return store.Config{}, err
 		}
-		*k.to = string(text)
+		*k.to = strings.TrimSpace(string(text))
 	}
 	return store.Config{URL: url, S3: s}, nil
 }

@@ -141,3 +141,15 @@ func TestCredentialsStillRefused(t *testing.T) {
 		}
 	}
 }
+
+// TestKeyFilesWithSpaces: an S3 key has no spaces, so those of a paste or an editor do not count.
+func TestKeyFilesWithSpaces(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{"s3-access-key-id": "\n id \t\n", "s3-secret-access-key": "secret \r\n  \n"} {
+		forge.Must(0, os.WriteFile(dir+"/"+name, []byte(text), 0o600))
+	}
+	cfg := forge.Must(resolve(t, small, Options{LookupEnv: env(map[string]string{"CREDENTIALS_DIRECTORY": dir})}))
+	if sc, err := cfg.StoreConfig(); err != nil || sc.S3.AccessKeyID != "id" || sc.S3.SecretAccessKey != "secret" {
+		t.Errorf("got %q, %q, %v", sc.S3.AccessKeyID, sc.S3.SecretAccessKey, err)
+	}
+}

@@ -42,13 +42,15 @@ func HideKeys(message string) string {
 // ErrNotOneLine is returned by [ReadLine] for a file that is empty or has several lines.
 var ErrNotOneLine = errors.New("must hold one line")
 
+var blankLines = regexp.MustCompile(`^([ \t]*\n)+|(\n[ \t]*)+$`)
+
 // ReadLine reads a secret of one line. Errors never contain it.
 func ReadLine(path string) (string, error) {
 	raw, err := ReadFile(path, MaxFile)
 	if err != nil {
 		return "", err
 	}
-	line := bytes.TrimRight(Text(raw), "\n")
+	line := blankLines.ReplaceAll(Text(raw), nil) // spaces within the line can belong to a password
 	if len(line) == 0 || bytes.ContainsAny(line, "\r\n\x00") {
 		return "", ErrNotOneLine
 	}

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/datadir"
 )
 
 // A run is one `steward recover`.
@@ -199,6 +200,11 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	}
 	err = r.perform(ctx, c)
 	r.setback = nil
+	// Only the restored data tells a new machine that etcd has a password. The trial comes before any plan.
+	if errors.Is(err, datadir.ErrLogin) && r.Interactive() && r.logins < command.CodeTries {
+		r.report.Steps = r.report.Steps[:len(r.report.Steps)-1]
+		return r.askLogin(ctx, incident.Choice{Found: err.Error()})
+	}
 	if err != nil && ctx.Err() == nil && hasOtherWay(c, err) {
 		r.Note("%v", err)
 		r.setback = err

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
+	"etcd-steward/restore/datadir"
 )
 
 // A Worker looks at a machine, and takes steps on it.
@@ -105,6 +106,7 @@ func resultOf(err error) result {
 		return result{}
 	}
 	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: command.HintFor(err)}
+	r.NeedsLogin = errors.Is(err, datadir.ErrLogin)
 	near, isNear := errors.AsType[*archived.NearError](err)
 	if isNear {
 		r.Near = near.Files

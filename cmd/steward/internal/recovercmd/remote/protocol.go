@@ -23,6 +23,7 @@ import (
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/datadir"
 )
 
 const (
@@ -78,6 +79,8 @@ type result struct {
 	Code  fail.Code `json:"code,omitempty"`
 	Error string    `json:"error,omitempty"`
 	Hint  string    `json:"hint,omitempty"`
+	// NeedsLogin reports that the error is [datadir.ErrLogin].
+	NeedsLogin bool `json:"needs_login,omitempty"`
 	// Near are the imported files near a refused restore point. The caller names them in its own command.
 	Near []archived.NearFile `json:"near,omitempty"`
 }
@@ -137,6 +140,9 @@ func errorOf(host string, r *result) error {
 	code := r.Code
 	if code != fail.Usage && code != fail.Wanting && code != fail.Unsafe {
 		code = fail.Failed
+	}
+	if r.NeedsLogin {
+		err = fail.Mark(err, datadir.ErrLogin)
 	}
 	if len(r.Near) > 0 {
 		err = &archived.NearError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
