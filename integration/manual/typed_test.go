@@ -2,7 +2,9 @@ package manual
 
 import (
 	"io/fs"
+	"maps"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,25 +15,25 @@ import (
 )
 
 var (
-	// commandBlock matches a block without a language, or of the shell. Other tests compare the screens.
-	commandBlock = regexp.MustCompile("(?ms)^ *```([^\n]*)\n(.*?)^ *```$")
-	comment      = regexp.MustCompile(`\s+#.*`)
+	fencedBlock = regexp.MustCompile("(?ms)^ *```([^\n]*)\n(.*?)^ *```$")
+	comment     = regexp.MustCompile(`\s+#.*`)
 )
 
 // TestEveryBlockIsTyped: a test types each block of commands on a task page, or untyped.txt says why none does.
 func TestEveryBlockIsTyped(t *testing.T) {
 	root := os.DirFS(lab.Root())
 	read := func(file string) string { return string(forge.Must(fs.ReadFile(root, file))) }
-	var tests []string
+	byPackage := map[string]string{}
 	for _, file := range forge.Must(fs.Glob(root, "*/*/*_test.go")) {
-		tests = append(tests, read(file))
+		byPackage[path.Dir(file)] += read(file)
 	}
 	excuses, used, total := excusesIn(t, read("integration/manual/untyped.txt")), map[excuse]bool{}, 0
 	for _, page := range taskPages(root) {
-		readers := slices.DeleteFunc(slices.Clone(tests), func(test string) bool { return !strings.Contains(test, page) })
-		for _, block := range commandBlock.FindAllStringSubmatch(read(page), -1) {
+		readers := slices.DeleteFunc(slices.Collect(maps.Values(byPackage)),
+			func(tests string) bool { return !strings.Contains(tests, page) })
+		for _, block := range fencedBlock.FindAllStringSubmatch(read(page), -1) {
 			language, name, _ := strings.Cut(block[1], " ")
-			if language != "" && language != "sh" {
+			if language != "" && language != "sh" { // other tests compare the screens
 				continue
 			}
 			total++

@@ -204,7 +204,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("daemon-silent", trait.OfBackups, trait.WarningAlerts),
 	// info: The store and all copies are on the file system of this machine's etcd.
 	row(StoreShared, trait.OfBackups, trait.Published),
-	// info at 90 days: Nobody has recently proven that the identity still exists.
+	// info at 90 days: Nobody has recently checked that the identity still exists.
 	row("identity-unchecked", trait.OfBackups),
 	// info: `allow_identity_on_master` is set.
 	row("identity-on-master", trait.OfBackups),
