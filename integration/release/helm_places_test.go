@@ -173,7 +173,10 @@ func TestChartVolume(t *testing.T) {
 			}
 			for _, c := range append(pod.Spec.InitContainers, pod.Spec.Containers...) {
 				hasConfig := slices.ContainsFunc(c.VolumeMounts, func(m core.VolumeMount) bool { return m.Name == "config" })
-				if hasConfig != slices.Contains(c.VolumeMounts, core.VolumeMount{Name: "store", MountPath: "/store"}) {
+				isStore := func(m core.VolumeMount) bool {
+					return m.Name == "store" && m.MountPath == "/store" && !m.ReadOnly
+				}
+				if hasConfig != slices.ContainsFunc(c.VolumeMounts, isStore) {
 					t.Errorf("%s: %s mounts %v", values, c.Name, c.VolumeMounts)
 				}
 			}
