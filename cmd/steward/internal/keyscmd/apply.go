@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -171,6 +170,9 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if _, err := rootdir.MakeState(journalDir(s)); err != nil {
+		return fail.Hint(err, "choose a --state-dir that you can write to, and no other user can change")
+	}
 	// An interrupted run may have had no reason for a backup, since its journal does not tell of --prune.
 	if r.Overwritten.Count > 0 && !r.Resumed || r.Deleted.Count > 0 {
 		err = r.backUp(ctx)
@@ -230,13 +232,7 @@ func mayBeNewest(ctx context.Context, s *command.Session, id object.SnapshotID) 
 }
 
 func (r *applyRun) execute(ctx context.Context) error {
-	_, err := rootdir.MakeState(journalDir(r.session))
-	if err == nil {
-		err = r.journal.Save()
-	}
-	if errors.Is(err, fs.ErrPermission) {
-		return fail.Hint(err, "choose a --state-dir that you can write to")
-	}
+	err := r.journal.Save()
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 )
 
@@ -67,11 +68,13 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	return at, nil
 }
 
-// journalDir is in the user's cache for somebody who cannot use the machine's state directory.
+// journalDir is below the state directory. Only root can use the default one, so other users get their cache,
+// unless that is unusable too, as in a pod.
 func journalDir(s *command.Session) string {
 	const name = "keys-apply"
 	cache, err := os.UserCacheDir()
-	if err == nil && os.Geteuid() != 0 && s.StateDir() == command.DefaultState {
+	if err == nil && os.Geteuid() != 0 && s.StateDir() == command.DefaultState &&
+		rootdir.CheckWritable(filepath.Join(cache, "steward")) == nil {
 		return filepath.Join(cache, "steward", name)
 	}
 	return filepath.Join(s.StateDir(), name)

@@ -15,7 +15,10 @@ import (
 func Command() *command.Spec {
 	return &command.Spec{
 		Name: "keys", Summary: "read keys at any restore point, and put them back",
-		Commands: []*command.Spec{getCommand(), historyCommand(), diffCommand(), applyCommand()},
+		Commands: []*command.Spec{
+			withPodAdvice(getCommand()), withPodAdvice(historyCommand()), withPodAdvice(diffCommand()),
+			withPodAdvice(applyCommand()),
+		},
 	}
 }
 
