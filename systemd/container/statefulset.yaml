@@ -62,7 +62,10 @@ spec:
     matchLabels: {app: etcd}
   template:
     metadata:
-      labels: {app: etcd}
+      labels:
+        app: etcd
+        app.kubernetes.io/instance: etcd
+        app.kubernetes.io/name: etcd-steward
     spec:
       automountServiceAccountToken: false
       # The variables of a Service named etcd would look like etcd's settings.
@@ -72,11 +75,12 @@ spec:
       nodeSelector: {}
       tolerations: []
       securityContext:
-        seccompProfile: {type: RuntimeDefault}
+        fsGroup: 65532
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         # Two members share a node only if no node is without one.
         - topologyKey: kubernetes.io/hostname
@@ -107,7 +111,7 @@ spec:
           volumeMounts: [{name: steward, mountPath: /steward}]
       containers:
         - name: etcd
-          image: gcr.io/etcd-development/etcd:v3.6.6
+          image: gcr.io/etcd-development/etcd:v3.6.16
           # Remove --new after the first start.
           command: [/steward/steward, member, start, --new, --restore, --, etcd]
           env:
@@ -124,9 +128,11 @@ spec:
             # Every member must know the first one. It learns the others from that one and from the Service.
             - {name: ETCD_INITIAL_CLUSTER, value: "etcd-0=http://etcd-0.$(DOMAIN):2380"}
             - {name: ETCD_AUTO_COMPACTION_RETENTION, value: "1h"}
+            - {name: CACHE_DIRECTORY, value: /var/cache/steward}
             - {name: CREDENTIALS_DIRECTORY, value: /etc/steward}
             - {name: STATE_DIRECTORY, value: /steward}
-            - {name: CACHE_DIRECTORY, value: /var/cache/steward}
+            - {name: STEWARD_STATE, value: /dev/shm/steward}
+            - {name: TMPDIR, value: /var/cache/steward}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -190,9 +196,9 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: etcd-steward
-        app.kubernetes.io/instance: "etcd"
         app: stewardd
+        app.kubernetes.io/instance: etcd
+        app.kubernetes.io/name: etcd-steward
     spec:
       automountServiceAccountToken: false
       # The variables of a Service named etcd would look like etcd's settings.
@@ -206,11 +212,12 @@ spec:
       nodeSelector: {}
       tolerations: []
       securityContext:
-        seccompProfile: {type: RuntimeDefault}
+        fsGroup: 65532
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
         - name: config
           projected:
@@ -233,11 +240,11 @@ spec:
           image: localhost/etcd-steward:latest
           imagePullPolicy: IfNotPresent
           env:
+            - {name: CACHE_DIRECTORY, value: /var/cache/steward}
             - {name: CREDENTIALS_DIRECTORY, value: /etc/steward}
             - {name: STATE_DIRECTORY, value: /var/lib/steward}
-            - {name: CACHE_DIRECTORY, value: /var/cache/steward}
-            # For the journal of `steward member remove`, which is refused below a directory that all can write.
             - {name: STEWARD_STATE, value: /dev/shm/steward}
+            - {name: TMPDIR, value: /var/cache/steward}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

@@ -7,6 +7,16 @@ mode: DaemonSet
 # kubeadm, k3s, rke2 or k0s. It chooses the masters' label, and the paths of etcd's certificates on them.
 distribution: kubeadm
 
+# Objects have the release's name, also in a dependency. With nameOverride they are named RELEASE-NAME, unless
+# the release's name contains NAME, and fullnameOverride is the whole name. The result replaces the release's
+# name in the label app.kubernetes.io/instance too, and nameOverride is app.kubernetes.io/name. Choose before
+# the first installation: under another name, the members get new volumes.
+nameOverride: ""
+fullnameOverride: ""
+# A parent chart's condition can use the key `enabled`. It has no default, which would overrule the parent's
+# tags. Of `global`, only imagePullSecrets has an effect: pods get those too. Its imageRegistry and
+# storageClass do not apply, so set image, etcd.image and etcd.storage.className.
+
 # As `make image` builds it.
 image: localhost/etcd-steward:latest
 imagePullPolicy: IfNotPresent
@@ -52,7 +62,7 @@ etcd:
 
   # The rest is only for mode StatefulSet, which ignores onMasters and hostFiles.
   # etcd 3.5.11 or later, with `etcd` in its PATH.
-  image: gcr.io/etcd-development/etcd:v3.6.6
+  image: gcr.io/etcd-development/etcd:v3.6.16
   replicas: 3
   # Begin an empty cluster if all members and the store are empty. Set it only for the first installation.
   new: false
@@ -64,7 +74,8 @@ etcd:
   auth: false
   # With tlsSecret, admit only clients that have a certificate from its CA.
   clientCertificates: true
-  # A Secret like tlsSecret for the peer port. With another CA, no client's certificate opens that port.
+  # A Secret like tlsSecret for the peer port, whose certificate needs the two names of RELEASE-members. With
+  # another CA, no client's certificate opens that port.
   peerTLSSecret: ""
   # Never put two members on one node. If it is off, they are spread as evenly as the nodes allow.
   onePerNode: true
@@ -88,7 +99,8 @@ port: 7379
 
 # These need stewardd, and the first two the Prometheus operator.
 monitoring:
-  # Also serves the metrics on the masters' addresses, without authentication.
+  # Also serves the metrics on the masters' addresses, without authentication. In mode StatefulSet it covers
+  # etcd's own too, which each member serves on port 2381, without TLS.
   podMonitor: false
   rules: false
   # A ConfigMap for Grafana's sidecar.
@@ -99,11 +111,25 @@ monitoring:
 # Of stewardd, or the job. No memory limit: a deep verification needs room for an etcd.
 resources:
   requests: {cpu: 50m, memory: 128Mi}
+
+# The rest applies to all pods, the members included.
 # On the masters, these replace the choice of masters by their label, and the tolerance of their usual taints.
 # By default, the DaemonSet tolerates all taints.
 nodeSelector: {}
 tolerations: []
-# On the masters, the default is their own resolver, or the cluster's if the values name a host in .svc.
+# Added to the choice of masters, and to etcd.onePerNode. A rule against the members' nodes keeps stewardd off
+# too.
+affinity: {}
+# On the masters, the default is system-cluster-critical.
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# Merged into the chart's settings: user, group and fsGroup 65532, or root for a pod that uses files of its
+# master. An empty string removes a setting; Helm can drop a null before the chart sees it. OpenShift assigns
+# its own IDs with {runAsUser: "", runAsGroup: "", fsGroup: ""}.
+podSecurityContext: {}
+# On the masters, the default is their own resolver, which works without the cluster. If the values name a
+# host in .svc, it is the cluster's. A Service's short name needs ClusterFirstWithHostNet.
 dnsPolicy: ""
 # The default is the type spc_t for a pod that uses files of its master.
 seLinuxOptions: {}

@@ -6,6 +6,3 @@
 {{- end }}
 {{- if $found }}{{ first $found | toJson }}{{ end }}
 {{- end }}
-
-{{/* Azure's webhook gives a token only to pods with this label. */}}
-{{- define "steward.identityLabel" }}azure.workload.identity/use: "true"{{ end }}

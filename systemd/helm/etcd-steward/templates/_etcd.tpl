@@ -1,15 +1,18 @@
-{{- define "etcd.scheme" }}{{ ternary "http" "https" (empty .Values.etcd.tlsSecret) }}{{ end }}
+{{- define "steward.etcd.scheme" }}{{ ternary "http" "https" (empty .Values.etcd.tlsSecret) }}{{ end }}
 
-{{- define "etcd.url" }}{{ include "etcd.scheme" . }}://{{ .Release.Name }}.{{ .Release.Namespace }}.svc:2379{{ end }}
+{{- define "steward.etcd.url" -}}
+{{ include "steward.etcd.scheme" . }}://{{ include "steward.fullname" . }}.{{ .Release.Namespace }}.svc:2379
+{{- end }}
 
 {{/* The settings of etcd that the chart decides. */}}
-{{- define "etcd.env" -}}
+{{- define "steward.etcd.env" -}}
 {{- $etcd := .Values.etcd }}
-{{- $scheme := include "etcd.scheme" . }}
-{{- $first := print .Release.Name "-0" -}}
+{{- $scheme := include "steward.etcd.scheme" . }}
+{{- $name := include "steward.fullname" . }}
+{{- $first := print $name "-0" -}}
 - {name: ETCD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-- {name: DOMAIN, value: "{{ .Release.Name }}-members.$(NAMESPACE).svc"}
+- {name: DOMAIN, value: "{{ $name }}-members.$(NAMESPACE).svc"}
 - {name: ETCD_DATA_DIR, value: /var/lib/etcd}
 - {name: ETCD_LISTEN_PEER_URLS, value: "{{ $scheme }}://0.0.0.0:2380"}
 - {name: ETCD_LISTEN_CLIENT_URLS, value: "{{ $scheme }}://0.0.0.0:2379"}
@@ -37,31 +40,33 @@
 {{- end }}
 
 {{/* Refuses values with which the members would not start, or not find each other. */}}
-{{- define "etcd.check" -}}
+{{- define "steward.etcd.check" -}}
 {{- $etcd := .Values.etcd }}
+{{- $name := include "steward.fullname" . }}
 {{- if not (and $etcd.image $etcd.storage) }}
   {{- fail "mode StatefulSet lacks its defaults: upgrade with --reset-then-reuse-values" }}
 {{- end }}
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" .Release.Name) }}
-  {{- fail "the release names a Service: begin it with a letter, and use no dot and at most 52 characters" }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) }}
+  {{- fail (printf "%s names a Service: begin it with a letter, and use no dot and at most 52 characters" $name) }}
 {{- end }}
-{{- if eq (include "steward.name" .) .Release.Name }}{{ fail "daemonName must differ from the release's name" }}{{ end }}
+{{- if eq (include "steward.name" .) $name }}{{ fail (print "daemonName must differ from " $name) }}{{ end }}
 {{- if and $etcd.peerTLSSecret (not $etcd.tlsSecret) }}{{ fail "etcd.peerTLSSecret needs etcd.tlsSecret" }}{{ end }}
 {{- if and $etcd.new $etcd.restoreFrom }}{{ fail "set only one of etcd.new and etcd.restoreFrom" }}{{ end }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- $wanted := printf `"%s://0.0.0.0:2380"` (include "etcd.scheme" .) }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $wanted := printf `"%s://0.0.0.0:2380"` (include "steward.etcd.scheme" .) }}
 {{- if and $running (not (contains $wanted (toJson $running.spec))) }}
   {{- fail "TLS cannot be turned on or off while the members exist: make a copy with etcd.restoreFrom" }}
 {{- end }}
 {{- end }}
 
 {{/* Takes the chart's context and the data of the Secret. */}}
-{{- define "etcd.notes" -}}
+{{- define "steward.etcd.notes" -}}
 {{- $secret := last . }}
 {{- with first . }}
 {{- $etcd := .Values.etcd }}
+{{- $name := include "steward.fullname" . }}
 {{- $kubectl := print "kubectl -n " .Release.Namespace -}}
-etcd is at {{ include "etcd.url" . }}
+etcd is at {{ include "steward.etcd.url" . }}
 {{- if not $etcd.tlsSecret }}, WITHOUT TLS{{ end }}
 {{- if and (not $etcd.auth) (not (and $etcd.tlsSecret $etcd.clientCertificates)) }}. EVERY POD CAN WRITE TO IT{{ end }}.
 {{- if and $etcd.auth (not (hasKey $secret "etcd-password")) }}
@@ -80,10 +85,10 @@ If the store has no backup yet, the members wait until you upgrade with --set et
 {{- end }}
 
 Check the members:
-  {{ $kubectl }} rollout status --timeout 5m statefulset/{{ .Release.Name }}
+  {{ $kubectl }} rollout status --timeout 5m statefulset/{{ $name }}
 A member that waits says why:
-  {{ $kubectl }} logs -c etcd {{ .Release.Name }}-0
+  {{ $kubectl }} logs -c etcd {{ $name }}-0
 While a member is not ready, Kubernetes does not give new values to the others. Replace one that waits for them:
-  {{ $kubectl }} delete pod {{ .Release.Name }}-0
+  {{ $kubectl }} delete pod {{ $name }}-0
 {{- end }}
 {{- end }}

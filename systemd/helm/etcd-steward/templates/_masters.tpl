@@ -27,17 +27,23 @@
 
 {{/* Where a pod on the masters runs. */}}
 {{- define "steward.masters" -}}
-{{- with .Values.nodeSelector -}}
+{{- $affinity := .Values.affinity | default dict | deepCopy }}
+{{- if not .Values.nodeSelector }}
+  {{- /* kubeadm leaves the label's value empty, and other distributions set it to "true". */}}
+  {{- $role := ternary "control-plane" "etcd" (empty (include "steward.isRancher" .)) }}
+  {{- $master := dict "key" (print "node-role.kubernetes.io/" $role) "operator" "Exists" }}
+  {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+  {{- $nodes := $affinity.nodeAffinity | default dict }}
+  {{- $terms := (get $nodes $required | default dict).nodeSelectorTerms | default (list dict) }}
+  {{- /* A node needs to match only one term, so each gets the label. */}}
+  {{- range $terms }}{{ $_ := set . "matchExpressions" (append (.matchExpressions | default list) $master) }}{{ end }}
+  {{- $_ := set $affinity "nodeAffinity" (set $nodes $required (dict "nodeSelectorTerms" $terms)) }}
+{{- end }}
+{{- with $affinity }}
+affinity: {{ toJson . }}
+{{- end }}
+{{- with .Values.nodeSelector }}
 nodeSelector: {{ toJson . }}
-{{- else -}}
-# kubeadm leaves the label's value empty, and other distributions set it to "true".
-affinity:
-  nodeAffinity:
-    requiredDuringSchedulingIgnoredDuringExecution:
-      nodeSelectorTerms:
-        - matchExpressions:
-            - key: node-role.kubernetes.io/{{ ternary "control-plane" "etcd" (empty (include "steward.isRancher" .)) }}
-              operator: Exists
 {{- end }}
 {{- if .Values.tolerations }}
 tolerations: {{ toJson .Values.tolerations }}

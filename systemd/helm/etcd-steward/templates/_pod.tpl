@@ -1,9 +1,19 @@
-{{- define "steward.labels" -}}
-app.kubernetes.io/name: etcd-steward
-app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{/*
+Stands for the release's name in all names and selectors. It must not depend on .Chart.Name or an alias: under
+another name, the members of an upgraded release would get empty volumes.
+*/}}
+{{- define "steward.fullname" -}}
+{{- $suffix := .Values.nameOverride | default "" }}
+{{- $name := ternary .Release.Name (print .Release.Name "-" $suffix) (contains $suffix .Release.Name) }}
+{{- .Values.fullnameOverride | default $name }}
 {{- end }}
 
-{{- define "steward.metadata" }}{{ include "steward.metadataOf" (list . .Release.Name) }}{{ end }}
+{{- define "steward.labels" -}}
+app.kubernetes.io/name: {{ .Values.nameOverride | default "etcd-steward" | toYaml }}
+app.kubernetes.io/instance: {{ include "steward.fullname" . | quote }}
+{{- end }}
+
+{{- define "steward.metadata" }}{{ include "steward.metadataOf" (list . (include "steward.fullname" .)) }}{{ end }}
 
 {{/* Takes the chart's context and the object's name. */}}
 {{- define "steward.metadataOf" -}}
@@ -14,8 +24,8 @@ labels: {{- include "steward.labels" (first .) | nindent 2 }}
 
 {{/* The name of the workload that takes the backups. In mode StatefulSet, etcd has the release's name. */}}
 {{- define "steward.name" -}}
-{{- if ne .Values.mode "StatefulSet" }}{{ .Release.Name }}
-{{- else }}{{ .Values.daemonName | default (print .Release.Name "-stewardd") }}{{ end }}
+{{- if ne .Values.mode "StatefulSet" }}{{ include "steward.fullname" . }}
+{{- else }}{{ .Values.daemonName | default (print (include "steward.fullname" .) "-stewardd") }}{{ end }}
 {{- end }}
 
 {{/* Not empty if the pod runs on a master. */}}
@@ -34,29 +44,24 @@ labels: {{- include "steward.labels" (first .) | nindent 2 }}
 automountServiceAccountToken: false
 # The variables of a Service named etcd would look like etcd's settings.
 enableServiceLinks: false
-{{- with .Values.serviceAccountName | default (and (include "steward.workloadIdentity" .) .Release.Name) }}
+{{- with .Values.serviceAccountName | default (and (include "steward.workloadIdentity" .) (include "steward.fullname" .)) }}
 serviceAccountName: {{ quote . }}
 {{- end }}
-imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+{{- $secrets := .Values.imagePullSecrets | default list }}
+{{- /* Parent charts list either names or objects. */}}
+{{- $global := (.Values.global | default dict).imagePullSecrets | default list }}
+{{- range ternary $global (list $global) (kindIs "slice" $global) }}
+  {{- $secrets = append $secrets (ternary . (dict "name" .) (kindIs "map" .)) | uniq }}
+{{- end }}
+imagePullSecrets: {{ toJson $secrets }}
 {{- end }}
 
 {{- define "steward.offMasters" -}}
 dnsPolicy: {{ .Values.dnsPolicy | default "ClusterFirst" }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
-{{- end }}
-
-{{- define "steward.nonRoot" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
-{{- if .Values.volume }}
-# The kubelet would otherwise visit every file of the store at each start.
-fsGroupChangePolicy: OnRootMismatch
-{{- end }}
-{{- with .Values.seLinuxOptions }}
-seLinuxOptions: {{ toJson . }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
 {{- end }}
 {{- end }}
 
@@ -78,30 +83,23 @@ hostNetwork: true
 {{- /* The master's resolver works without the cluster, but knows no Service. */}}
 {{- $services := regexMatch `\.svc([.:/",]|$)` (list .Values.config .Values.cluster .Values.env | toJson) }}
 dnsPolicy: {{ .Values.dnsPolicy | default (ternary "ClusterFirstWithHostNet" "Default" $services) }}
-priorityClassName: system-cluster-critical
-{{ include "steward.masters" . }}
+priorityClassName: {{ .Values.priorityClassName | default "system-cluster-critical" | toYaml }}
+{{- include "steward.masters" . }}
 {{- else }}
 # Backups carry the name of their host.
 hostname: {{ include "steward.name" . | replace "." "-" | quote }}
 {{ include "steward.offMasters" . }}
+{{- with .Values.affinity }}
+affinity: {{ toJson . }}
 {{- end }}
-securityContext:
-  seccompProfile: {type: RuntimeDefault}
-  {{- if or $daemon (include "steward.readsHostFiles" .) }}
-  # The master's files belong to root. Without capabilities, it can read no other user's.
-  runAsUser: 0
-  runAsGroup: 0
-  # The kubelet does not relabel a hostPath, so SELinux would deny it to an ordinary container.
-  seLinuxOptions: {{ .Values.seLinuxOptions | default (dict "type" "spc_t") | toJson }}
-  {{- else }}
-  {{- include "steward.nonRoot" . | nindent 2 }}
-  {{- end }}
+{{- end }}
+{{ include "steward.podSecurity" (list . (or $daemon (include "steward.readsHostFiles" .))) }}
 volumes:
   {{- include "steward.secretVolumes" (list . (not .Values.withholdIdentity)) | nindent 2 }}
   {{- range $name, $parent := dict "state" "/var/lib" "cache" "/var/cache" }}
   - name: {{ $name }}
     {{- if $daemon }}
-    hostPath: {path: {{ $parent }}/steward-pods/{{ $.Release.Namespace }}/{{ $.Release.Name }}, type: DirectoryOrCreate}
+    hostPath: {path: {{ $parent }}/steward-pods/{{ $.Release.Namespace }}/{{ include "steward.fullname" $ }}, type: DirectoryOrCreate}
     {{- else }}
     emptyDir: {}
     {{- end }}
@@ -119,17 +117,7 @@ volumes:
 {{- define "steward.container" -}}
 image: {{ toYaml .Values.image }}
 imagePullPolicy: {{ .Values.imagePullPolicy }}
-env:
-  - {name: CREDENTIALS_DIRECTORY, value: /etc/steward}
-  - {name: STATE_DIRECTORY, value: /var/lib/steward}
-  - {name: CACHE_DIRECTORY, value: /var/cache/steward}
-  {{- if has .Values.mode (list "Deployment" "StatefulSet") }}
-  # For the journal of `steward member remove`, which is refused below a directory that all can write.
-  - {name: STEWARD_STATE, value: /dev/shm/steward}
-  {{- end }}
-  {{- range .Values.env }}
-  - {{ toJson . }}
-  {{- end }}
+env: {{- include "steward.env" (list . "/var/lib/steward") | nindent 2 }}
 {{ include "steward.confined" . }}
 terminationMessagePolicy: FallbackToLogsOnError
 resources: {{- toYaml .Values.resources | nindent 2 }}

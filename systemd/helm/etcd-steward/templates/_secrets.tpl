@@ -7,7 +7,7 @@
     defaultMode: 0400
     sources:
       {{- if not .Values.configInSecret }}
-      - configMap: {name: {{ quote .Release.Name }}}
+      - configMap: {name: {{ include "steward.fullname" . | quote }}}
       {{- end }}
       {{- if $hasIdentity }}
       - secret: {name: {{ quote .Values.secret }}}

@@ -1,3 +1,6 @@
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail "enabled is off, but only a parent chart's condition can leave this chart out: add one to its Chart.yaml" }}
+{{- end }}
 {{- $config := deepCopy .Values.config }}
 {{- $cluster := deepCopy .Values.cluster }}
 {{- if contains "AGE-SECRET-KEY-" (toJson $config | upper) }}
@@ -14,7 +17,7 @@
 {{- $isLoopback := contains "//127.0.0.1:" (first $cluster.endpoints) }}
 {{- if eq .Values.mode "StatefulSet" }}
   {{- if not $isLoopback }}{{ fail "mode StatefulSet backs up its own members: remove cluster.endpoints" }}{{ end }}
-  {{- $cluster = set $cluster "endpoints" (list (include "etcd.url" .)) }}
+  {{- $cluster = set $cluster "endpoints" (list (include "steward.etcd.url" .)) }}
   {{- $cluster = set $cluster "heal" (mergeOverwrite (dict "promote" true) ($cluster.heal | default dict)) }}
   {{- if .Values.etcd.auth }}{{ $cluster = merge $cluster (dict "username" "root") }}{{ end }}
 {{- else if and (not .Values.etcd.onMasters) $isLoopback }}

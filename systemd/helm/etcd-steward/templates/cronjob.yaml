@@ -12,9 +12,7 @@ spec:
       # A job that hangs would keep all later ones from starting.
       activeDeadlineSeconds: 10800
       template:
-        metadata:
-          labels: {{- include "steward.labels" . | nindent 12 }}
-            {{- if include "steward.workloadIdentity" . }}{{ include "steward.identityLabel" . | nindent 12 }}{{ end }}
+        metadata: {{- include "steward.podMetadata" (list . dict dict) | nindent 10 }}
         spec:
           restartPolicy: Never
           {{- include "steward.pod" . | nindent 10 }}

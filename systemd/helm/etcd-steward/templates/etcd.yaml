@@ -4,8 +4,8 @@
     {{- if get $etcd . }}{{ fail (printf "etcd.%s needs mode StatefulSet" .) }}{{ end }}
   {{- end }}
 {{- else }}
-{{- include "etcd.check" . }}
-{{- $name := .Release.Name }}
+{{- include "steward.etcd.check" . }}
+{{- $name := include "steward.fullname" . }}
 {{- $members := printf "{app: %s}" (toYaml $name) -}}
 apiVersion: v1
 kind: Service
@@ -46,25 +46,20 @@ spec:
   selector:
     matchLabels: {{ $members }}
   template:
-    metadata:
-      {{- if include "steward.workloadIdentity" . }}
-      labels: {app: {{ toYaml $name }}, {{ include "steward.identityLabel" . }}}
-      {{- else }}
-      labels: {{ $members }}
-      {{- end }}
+    metadata: {{- include "steward.podMetadata" (list . (dict "app" $name) dict) | nindent 6 }}
     spec:
       {{- include "steward.account" . | nindent 6 }}
       {{- include "steward.offMasters" . | nindent 6 }}
-      securityContext:
-        seccompProfile: {type: RuntimeDefault}
-        {{- include "steward.nonRoot" . | nindent 8 }}
+      {{- include "steward.podSecurity" (list . false) | nindent 6 }}
+      {{- $affinity := .Values.affinity | default dict | deepCopy }}
       {{- if $etcd.onePerNode }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{ $members }}
+        {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+        {{- $apart := $affinity.podAntiAffinity | default dict }}
+        {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app" $name)) }}
+        {{- $_ := set $affinity "podAntiAffinity" (set $apart $required (append (get $apart $required | default list) $term)) }}
+      {{- end }}
+      {{- with $affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         {{- if not $etcd.onePerNode }}
@@ -101,7 +96,7 @@ spec:
             {{- if $etcd.restore }} --restore,{{ end }}
             {{- with $etcd.restoreFrom }} --restore-from, {{ quote . }},{{ end }} --, etcd]
           env:
-            {{- $own := include "etcd.env" . }}
+            {{- $own := include "steward.etcd.env" . }}
             {{- $own | nindent 12 }}
             {{- range $flag, $value := $etcd.settings }}
               {{- $variable := print "ETCD_" ($flag | upper | replace "-" "_") }}
@@ -111,12 +106,7 @@ spec:
               {{- /* Helm would print a large number with an exponent. */}}
             - {name: {{ $variable }}, value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}}
             {{- end }}
-            - {name: CREDENTIALS_DIRECTORY, value: /etc/steward}
-            - {name: STATE_DIRECTORY, value: /steward}
-            - {name: CACHE_DIRECTORY, value: /var/cache/steward}
-            {{- range .Values.env }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "steward.env" (list . "/steward") | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -129,7 +119,7 @@ spec:
           startupProbe:
             exec:
               command: [/steward/steward, member, enable-auth, --config=/dev/null, --user=root,
-                --password-file=/etc/steward/etcd-password, "--endpoints={{ include "etcd.scheme" . }}://localhost:2379"]
+                --password-file=/etc/steward/etcd-password, "--endpoints={{ include "steward.etcd.scheme" . }}://localhost:2379"]
             periodSeconds: 3
             timeoutSeconds: 30
             # A member may wait for any length of time.

@@ -16,6 +16,10 @@ spec:
       # The rules expect this job, and stewardd's own label "cluster".
       honorLabels: true
       relabelings: [{action: replace, targetLabel: job, replacement: stewardd}]
+    {{- if eq .Values.mode "StatefulSet" }}
+    # Only the members have this port.
+    - port: metrics
+    {{- end }}
 {{- end }}
 {{- if $wanted.rules }}
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
@@ -28,7 +32,7 @@ spec:
   groups: {{- concat $alerts.groups $recording.groups | toYaml | nindent 4 }}
 {{- end }}
 {{- if $wanted.dashboard }}
-{{- $own := dict "name" (print .Release.Name "-dashboard") "labels" (dict "grafana_dashboard" "1") }}
+{{- $own := dict "name" (print $metadata.name "-dashboard") "labels" (dict "grafana_dashboard" "1") }}
 ---
 apiVersion: v1
 kind: ConfigMap

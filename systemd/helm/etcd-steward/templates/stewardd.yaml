@@ -9,6 +9,10 @@
 {{- $selector := include "steward.labels" . }}
 {{- $hasMembers := eq .Values.mode "StatefulSet" }}
 {{- if $hasMembers }}{{ $selector = toYaml (dict "app" $name) }}{{ end }}
+{{- $annotations := dict }}
+{{- if not .Values.configInSecret }}
+  {{- $annotations = dict "checksum/config" (include (print .Template.BasePath "/config.yaml") . | sha256sum) }}
+{{- end }}
 {{- $host := ternary "" "host: 127.0.0.1, " (empty $onMasters) -}}
 apiVersion: apps/v1
 kind: {{ ternary "Deployment" "DaemonSet" (empty $onMasters) }}
@@ -22,14 +26,7 @@ spec:
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "steward.labels" . | nindent 8 }}
-        {{- if $hasMembers }}{{ $selector | nindent 8 }}{{ end }}
-        {{- if include "steward.workloadIdentity" . }}{{ include "steward.identityLabel" . | nindent 8 }}{{ end }}
-      {{- if not .Values.configInSecret }}
-      annotations:
-        checksum/config: {{ include (print .Template.BasePath "/config.yaml") . | sha256sum | quote }}
-      {{- end }}
+    metadata: {{- include "steward.podMetadata" (list . (fromYaml $selector) $annotations) | nindent 6 }}
     spec:
       {{- include "steward.pod" . | nindent 6 }}
       containers:
