@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -69,12 +70,7 @@ func TestStatefulSet(t *testing.T) {
 	e.step("one volume is lost", func() { e.harm("rm -r /srv/%d/member", 0) })
 	manual.Shows(t, "pod-rejoins", e.log("etcd-0"))
 	e.step("one is damaged", func() { e.harm(fmt.Sprintf(damageDB, "/srv/%d"), 1) })
-	e.step("3 shrink to 2, and grow again", func() {
-		e.m.Script(t, podKubectl+"scale statefulset etcd --replicas 2; kubectl wait --for delete pod/etcd-2")
-		wantShell(t, e.m, 0, "", podKubectl+lab.Documented(t, "docs/start/helm.md",
-			"exec deployment/etcd-stewardd -- steward member remove etcd-2 --yes"))
-		e.m.Script(t, podKubectl+"scale statefulset etcd --replicas 3")
-	})
+	e.step("3 shrink to 2, and grow again", e.shrinkAndGrow)
 	e.step("two are lost", func() {
 		e.alarmed.Store(false)
 		e.harm("rm -r /srv/%d/*", 0, 1)
@@ -134,19 +130,100 @@ func newExample(t *testing.T) *example {
 	m.WriteFile(t, "/root/age-identity", f.identity.String(), 0o600, "")
 	m.WriteFile(t, "/root/etcd-password", lab.RootPassword+"\n", 0o600, "")
 	m.WriteFile(t, "/root/notify-urls", "generic+"+e.listenForAlarms()+"/hook\n", 0o600, "")
+	e.newCA()
+	m.Script(t, podKubectl+`apply -f volumes.yaml; mkdir -p /srv/0 /srv/1 /srv/2
+		kubectl create secret generic etcd-steward --from-file signing-key,age-identity,s3-ca,etcd-password,notify-urls \
+		--from-literal s3-access-key-id=`+f.s3.Access+` --from-literal s3-secret-access-key=`+f.s3.Secret)
+	return e
+}
+
+// newCA writes the Secret etcd-tls with a certificate of a new CA, which the test's clients then use too.
+func (e *example) newCA() {
+	t := e.t
 	ca := lab.NewCA(t)
 	names := lab.Documented(t, "docs/start/helm.md",
 		`localhost, etcd.default.svc, etcd-members.default.svc, "*.etcd-members.default.svc"`)
 	pair := ca.IssueFor(t, "etcd", time.Now().Add(lab.Valid), strings.Split(strings.ReplaceAll(names, `"`, ""), ", ")...)
 	e.tls = lab.ClientTLS(t, ca, pair)
 	for name, file := range map[string]string{"ca.crt": ca.File, "tls.crt": pair.Cert, "tls.key": pair.Key} {
-		m.Install(t, file, "/root/"+name)
+		e.m.Install(t, file, "/root/"+name)
 	}
-	m.Script(t, podKubectl+`apply -f volumes.yaml; mkdir -p /srv/0 /srv/1 /srv/2
-		kubectl create secret generic etcd-tls --from-file ca.crt,tls.crt,tls.key
-		kubectl create secret generic etcd-steward --from-file signing-key,age-identity,s3-ca,etcd-password,notify-urls \
-		--from-literal s3-access-key-id=`+f.s3.Access+` --from-literal s3-secret-access-key=`+f.s3.Secret)
-	return e
+	e.m.Script(t, podKubectl+`create secret generic etcd-tls --from-file ca.crt,tls.crt,tls.key \
+		--dry-run=client -o yaml | kubectl apply -f -`)
+}
+
+// shrinkAndGrow lets the removed member's claim join again.
+func (e *example) shrinkAndGrow() {
+	const page = "docs/operate/pods.md"
+	wantShell(e.t, e.m, 0, "", podKubectl+lab.Documented(e.t, page,
+		"exec deployment/etcd-stewardd -- steward member remove etcd-2 --yes"))
+	e.m.Script(e.t, upgradeChart+"--reuse-values "+lab.Documented(e.t, page, "--set etcd.replicas=2")+
+		"; kubectl wait --for delete --timeout 2m pod/etcd-2")
+	e.awaitVoters(2)
+	e.m.Script(e.t, upgradeChart+"--reuse-values --set etcd.replicas=3")
+}
+
+// TestStatefulSetRoutines types the manual's routines: an import, an undo, etcdctl, a new CA and an upgrade.
+func TestStatefulSetRoutines(t *testing.T) {
+	lab.Soak(t)
+	e := newExample(t)
+	manualHas := func(text string) string { return lab.Documented(t, "docs/start/helm.md", text) }
+	e.m.Install(t, lab.Tool(t, "etcdctl"), "/usr/bin/etcdctl")
+	e.importData()
+	e.step("a key is put back in a member's pod", func() {
+		const apply = "steward keys apply /written/0 --id newest --overwrite --yes"
+		wantShell(t, e.m, 0, "", e.daemon+"steward backup create")
+		e.withClient(0, "root", func(cli *clientv3.Client) error {
+			_, err := cli.Put(t.Context(), "/written/0", "wrong")
+			return err
+		})
+		refusal := wantShell(t, e.m, 2, "no identity", e.daemon+apply+" 2>&1")
+		named := regexp.MustCompile(`kubectl exec .* --yes`).FindString(refusal)
+		wantShell(t, e.m, 0, "Overwritten: 1 key", asAdmin+named)
+	})
+	// Unlike etcd's own image, the test's has no etcdctl.
+	e.m.Script(t, asAdmin+`uid=$(kubectl get pod etcd-0 -o jsonpath={.metadata.uid})
+		cp /usr/bin/etcdctl /var/lib/kubelet/pods/$uid/volumes/kubernetes.io~empty-dir/steward`)
+	etcdctl := manualHas(`etcdctl --endpoints https://localhost:2379 --user "root:$(cat etcd-password)" \
+  --cacert /etc/steward/etcd-ca --cert /etc/steward/etcd-cert --key /etc/steward/etcd-key `)
+	etcdctl = "kubectl exec -i etcd-0 -c etcd -- /steward/" + etcdctl
+	wantShell(t, e.m, 0, "^root\n$", asAdmin+etcdctl+"user list")
+	wantShell(t, e.m, 0, "Password updated", asAdmin+"cat etcd-password | "+etcdctl+
+		manualHas("user passwd root --interactive=false"))
+	e.step("a new CA", func() {
+		e.newCA()
+		e.m.Script(t, asAdmin+manualHas("kubectl delete pod -l 'app in (etcd,etcd-stewardd)'"))
+	})
+	e.step("etcd 3.7", func() {
+		e.m.Script(t, upgradeChart+"--set etcd.image="+e.m.ImportEtcd(t, "3.7", "3.7")+
+			"; kubectl rollout status --timeout 5m statefulset/etcd")
+	})
+	wantShell(t, e.m, 0, `(?s)( 3\.7\..*){3}`, e.daemon+"steward member list")
+}
+
+// importData installs the chart with the one key of an etcd 3.5 that has neither TLS nor a password.
+func (e *example) importData() {
+	t := e.t
+	old := lab.StartEtcd(t, lab.EtcdOptions{Version: "3.5", UnsafeNoFsync: true})
+	for _, args := range [][]string{
+		{"put", "/written/0", writtenValue}, {"snapshot", "save", e.m.Root + "/root/old.db"},
+	} {
+		etcdctl := exec.CommandContext(t.Context(), lab.Tool(t, "etcdctl"),
+			append(args, "--endpoints", old.Endpoint(0))...)
+		if out, err := etcdctl.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	e.written++
+	own := strings.NewReplacer("etcd-backups", e.s3.Bucket, "https://s3.example.com", e.s3.Endpoint,
+		"age1…", e.identity.Recipient().String())
+	typed := func(text string) string { return own.Replace(lab.Documented(t, "docs/start/helm.md", text)) }
+	wantShell(t, e.m, 0, "", asAdmin+e.operatorKeys()+typed(
+		`steward backup create --from-file old.db --store s3://etcd-backups/import \
+  --s3-endpoint https://s3.example.com --recipient age1… --signing-key-file signing-key`)+" --s3-ca-file s3-ca")
+	e.m.Script(t, upgradeChart+"--wait "+typed("--set etcd.restoreFrom=s3://etcd-backups/import"))
+	e.m.Script(t, upgradeChart+"--wait")
+	e.awaitVoters(3)
 }
 
 // listenForAlarms returns the URL of a webhook.
