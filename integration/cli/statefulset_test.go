@@ -156,7 +156,7 @@ func (e *example) newCA() {
 func (e *example) shrinkAndGrow() {
 	const page = "docs/operate/pods.md"
 	wantShell(e.t, e.m, 0, "", podKubectl+lab.Documented(e.t, page,
-		"exec deployment/etcd-stewardd -- steward member remove etcd-2 --yes"))
+		`exec deployment/etcd-stewardd -- steward member remove etcd-2 --yes --force "shrinking"`))
 	e.m.Script(e.t, upgradeChart+"--reuse-values "+lab.Documented(e.t, page, "--set etcd.replicas=2")+
 		"; kubectl wait --for delete --timeout 2m pod/etcd-2")
 	e.awaitVoters(2)
