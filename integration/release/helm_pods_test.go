@@ -26,7 +26,8 @@ func TestChartPodValues(t *testing.T) {
 				t.Errorf("%s: %s has %v, and the priority %q", mode, name, pod.ObjectMeta, spec.PriorityClassName)
 			}
 			s := spec.SecurityContext
-			if s.RunAsUser != nil || s.RunAsGroup != nil || *s.FSGroup != 1000000000 || s.SeccompProfile == nil {
+			if s.RunAsUser != nil || s.RunAsGroup != nil || *s.FSGroup != 1000000000 ||
+				s.SeccompProfile == nil {
 				t.Errorf("%s: %s has %v", mode, name, s)
 			}
 			want := 1
