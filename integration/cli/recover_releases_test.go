@@ -16,9 +16,10 @@ func TestRecoverBetweenReleases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDesk(t, 3, machines.EtcdOptions{})
 			m1, m2, m3 := d.c.Members[0], d.c.Members[1], d.c.Members[2]
+			all := []*machines.Machine{m1.Machine, m2.Machine, m3.Machine, d.laptop}
 			downgrade := func() {
 				for _, i := range older {
-					d.installVersion([]*machines.Machine{m1.Machine, m2.Machine, m3.Machine, d.laptop}[i], true)
+					d.installVersion(all[i], true)
 				}
 			}
 			downgrade()

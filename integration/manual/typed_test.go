@@ -19,7 +19,7 @@ var (
 	comment     = regexp.MustCompile(`\s+#.*`)
 )
 
-// TestEveryBlockIsTyped: a test types each block of commands on a task page, or untyped.txt says why none does.
+// TestEveryBlockIsTyped: a test types each block of commands on a task page, or untyped.txt has a reason.
 func TestEveryBlockIsTyped(t *testing.T) {
 	root := os.DirFS(lab.Root())
 	read := func(file string) string { return string(forge.Must(fs.ReadFile(root, file))) }

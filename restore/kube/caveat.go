@@ -48,8 +48,8 @@ func (o *Object) isLossy(withStatus bool) bool {
 	kept, err := m.Marshal()
 	if status := statusField(m); !withStatus && status != 0 {
 		// dropsFields compares the first of equal fields, so the stored status is compared with itself.
-		stored := protowire.AppendBytes(protowire.AppendTag(nil, status, protowire.BytesType), fieldOf(c.message, status))
-		kept = append(stored, kept...)
+		tag := protowire.AppendTag(nil, status, protowire.BytesType)
+		kept = append(protowire.AppendBytes(tag, fieldOf(c.message, status)), kept...)
 	}
 	return err == nil && dropsFields(c.message, kept, maxNesting)
 }

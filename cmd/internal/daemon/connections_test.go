@@ -59,7 +59,8 @@ func TestRebind(t *testing.T) {
 	defer taken.Close()
 	defer func() { s.close(s.current) }()
 	for _, listen := range []string{addr, addr[strings.LastIndex(addr, ":"):], addr, taken.Addr().String()} {
-		if err := s.listen(&config.Config{Listen: listen}); (err != nil) != (listen == taken.Addr().String()) {
+		err := s.listen(&config.Config{Listen: listen})
+		if (err != nil) != (listen == taken.Addr().String()) {
 			t.Fatalf("%s: %v", listen, err)
 		}
 		forge.Must(net.Dial("tcp", addr)).Close()

@@ -87,7 +87,8 @@ func (p Pod) joinByPerson(side Side, isReplaced bool) Choice {
 	c := p.join(side)
 	isOther := func(m Member) bool { return !p.Self.is(m) }
 	side.Learners = slices.DeleteFunc(slices.Clone(side.Learners), isOther)
-	if alone := p.join(side); c.Action == Refuse && alone.Action == Rejoin { // a learner is silent until it starts
+	// The learner of another pod is silent until its etcd has started.
+	if alone := p.join(side); c.Action == Refuse && alone.Action == Rejoin {
 		alone.Wait = WaitTurn
 		alone.Does += fmt.Sprintf(" It waits for its turn. %s If that lasts: %s.", c.Found, c.Next)
 		c = alone

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestOlderSuccessor: a machine of release 0.6.0 rejoins as before, or is refused before any question or step.
+// TestOlderSuccessor: a machine of release 0.6.0 rejoins as before, or is refused before any step.
 func TestOlderSuccessor(t *testing.T) {
 	t.Parallel()
 	for _, n := range allNewMachines() {

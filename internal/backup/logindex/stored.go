@@ -94,7 +94,8 @@ func (x *index) outlineOf(name, s object.Segment) *Outline {
 		return nil
 	}
 	own, _ := segmentproof.Of(name)
-	if proof, isSigned := segmentproof.Of(s); proof.Signer != own.Signer || isSigned && !bytes.Equal(proof.Sum[:], o.sum) {
+	proof, isSigned := segmentproof.Of(s)
+	if proof.Signer != own.Signer || isSigned && !bytes.Equal(proof.Sum[:], o.sum) {
 		return nil
 	}
 	return o

@@ -47,7 +47,7 @@ func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
 	}
 	id, _ := r.Identity()
 	switch {
-	case last.IsZero() && len(daemons) > 0 && now.Sub(id.Created) < retention.PruneGap: // no prune was due yet
+	case last.IsZero() && len(daemons) > 0 && now.Sub(id.Created) < retention.PruneGap: // none was due yet
 	case now.Sub(last) > retention.PruneGap:
 		return errors.New("cannot tell which steward prunes: the store notes no prune in the last eight days")
 	case last.After(honoured):

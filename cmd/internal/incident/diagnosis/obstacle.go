@@ -194,7 +194,8 @@ func fileAtFault(roles []check.Result, r check.Result, p check.Problem) string {
 	i := slices.IndexFunc(roles, isNamed)
 	if i < 0 {
 		// Each problem with a file names that file first, which can be the private key.
-		if named := slices.IndexFunc(words, filepath.IsAbs); named >= 0 && slices.Contains(unloadable, p.Code) {
+		named := slices.IndexFunc(words, filepath.IsAbs)
+		if named >= 0 && slices.Contains(unloadable, p.Code) {
 			return words[named]
 		}
 		return r.Where

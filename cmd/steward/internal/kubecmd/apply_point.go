@@ -31,13 +31,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil && r.given.cancel && ctx.Err() == nil {
-			env := converge.Env{Kubectl: o.Client.Kubectl}
-			s.Note("warning: no volume was retained; to keep the data of a claim that is being deleted: %s",
-				env.SetPolicy(kube.Ref{Resource: "persistentvolumes", Name: "VOLUME"}, "Retain"))
-		}
-	}()
+	defer func() { r.warnOfUnretained(o.Client, err) }()
 	q := source.Request{Use: source.Applying, Point: at, Flags: &r.given.point, PutsBack: true}
 	stored, err := r.given.objects.openRepo(ctx, s, &q)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
 	"etcd-steward/restore/kube/converge"
 )
@@ -139,4 +141,13 @@ func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *p
 		return nil, past.Unreachable(access, err)
 	}
 	return &putback.Editor{KV: kv}, nil
+}
+
+// warnOfUnretained is for a run that has failed before its plan, and so before the rescue of any volume.
+func (r *applyRun) warnOfUnretained(client *api.Client, err error) {
+	if err != nil && r.given.cancel {
+		volume := kube.Ref{Resource: "persistentvolumes", Name: "VOLUME"}
+		r.call.Note("warning: no volume was retained; to keep the data of a claim that is being deleted: %s",
+			converge.Env{Kubectl: client.Kubectl}.SetPolicy(volume, "Retain"))
+	}
 }

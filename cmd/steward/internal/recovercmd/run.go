@@ -105,11 +105,13 @@ func (r *run) choose(ctx context.Context, facts []incident.Master) incident.Choi
 	if (!isPlanned && c.Action != incident.AskMap) || r.wishes.NoLock {
 		return c
 	}
-	able := slices.DeleteFunc(append(r.named(c.On), r.masters...), func(m *master) bool { return m.facts.IsOlder })
+	isOlder := func(m *master) bool { return m.facts.IsOlder }
+	able := slices.DeleteFunc(append(r.named(c.On), r.masters...), isOlder)
 	if len(able) == 0 {
 		return c
 	}
-	out, _ := able[0].Do(ctx, task(local.ProbeLock), able[0].lent, ignorePlan) // the restore's plan checks again
+	m := able[0]
+	out, _ := m.Do(ctx, task(local.ProbeLock), m.lent, ignorePlan) // the restore's plan checks again
 	r.wishes.NoLock = out.NoLock
 	return incident.Choose(facts, r.wishes)
 }

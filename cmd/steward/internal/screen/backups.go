@@ -16,7 +16,7 @@ import (
 // ShownByDefault is how many rows a list has without --last or --all: as many as a person reads.
 const ShownByDefault = 50
 
-// LastVerified returns the level and the age of the last verification. Every backup is proven when it is taken.
+// LastVerified returns the level and the age of the last verification. Without one, a backup is proven.
 func LastVerified(v *marks.Verification, now time.Time) string {
 	switch {
 	case v == nil:
@@ -27,11 +27,12 @@ func LastVerified(v *marks.Verification, now time.Time) string {
 	return fmt.Sprintf("FAILED %s ago", term.Age(now.Sub(v.At)))
 }
 
-// WithDrills counts a later drill that has restored the backup as a deep verification.
+// WithDrills counts a drill that has restored the backup as a deep verification.
 func WithDrills(b verify.Backup, drills []marks.Drill) *marks.Verification {
 	v := b.Verified
 	for _, d := range drills {
-		if d.OK && d.Snapshot == b.ID && (v == nil || (v.OK && (v.Level != marks.LevelDeep || d.At.After(v.At)))) {
+		isBetter := v == nil || (v.OK && (v.Level != marks.LevelDeep || d.At.After(v.At)))
+		if d.OK && d.Snapshot == b.ID && isBetter {
 			v = &marks.Verification{Level: marks.LevelDeep, OK: true, At: d.At}
 		}
 	}

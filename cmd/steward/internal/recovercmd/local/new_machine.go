@@ -70,7 +70,7 @@ func printProtections(page *term.Page, cfg *config.Config, host string, members 
 func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
 	if j.Replaces == "" {
 		out, err := j.enroll(ctx)
-		out.Replaces = planner.KitHost(j.Call.StateDir()) // a run of release 0.6.0 names no host, and reads this
+		out.Replaces = planner.KitHost(j.Call.StateDir()) // for a run of release 0.6.0
 		return out, err
 	}
 	lost, isMarked := marksOf(j.Call).read(lostMark)

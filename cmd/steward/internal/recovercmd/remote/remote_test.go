@@ -41,7 +41,8 @@ type asking struct {
 }
 
 func (*asking) Look(context.Context, local.Secrets) (incident.Master, error) {
-	return incident.Master{Disk: incident.Disk{State: incident.Sound, Index: 1<<63 + 1, Founded: time.Now()}}, nil
+	disk := incident.Disk{State: incident.Sound, Index: 1<<63 + 1, Founded: time.Now()}
+	return incident.Master{Disk: disk}, nil
 }
 
 func (a *asking) Do(ctx context.Context, _ local.Step, s local.Secrets, opened func(command.OpenPlan),
