@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/host/cmdline"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/tree"
@@ -37,9 +38,25 @@ func (c *collector) addWorkloads(m *host.Machine) {
 		for _, s := range []etcdconf.Settings{w.Settings, w.Etcdctl} {
 			c.addSettings(s, w)
 		}
+		if w.Program == "etcd" && w.Value("cert-file") != "" {
+			c.addEtcdctlPair(w, m.Hostname)
+		}
 		c.followDocuments()
 	}
 	c.addPods(m.Manifests)
+}
+
+// addEtcdctlPair adds the certificate and key that `tls enable` issues for etcdctl. Often no setting names
+// them, so each of their conventional paths is tried.
+func (c *collector) addEtcdctlPair(e *host.Workload, hostname string) {
+	node := strings.TrimSuffix(strings.TrimPrefix(path.Base(e.Value("cert-file")), "member-"), ".pem")
+	secondEtcd := certnames.Plain(path.Join(certnames.PlainDir, e.Name))
+	for _, usual := range append(certnames.All(node), certnames.Kubespray(hostname), secondEtcd) {
+		if c.Exists(usual.Admin.Cert) {
+			c.add(usual.Admin.Cert)
+			c.add(usual.Admin.Key)
+		}
+	}
 }
 
 // enabledUnits returns the units in a kit's places that start with the machine.
