@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -50,18 +51,43 @@ func NewBasis(p *restore.Plan, o restore.Options) Basis {
 	return b
 }
 
-// AddOld adds a member of the lost cluster, unless it is known.
+// AddOld adds a member of the lost cluster, unless it is known. A known member that has switched to TLS
+// gets its new URLs before the earlier ones.
 func (b *Basis) AddOld(name string, peerURLs, clientURLs []string) {
-	if !slices.ContainsFunc(b.Old, func(m Member) bool { return address.SameSet(m.PeerURLs, peerURLs) }) {
-		b.Old = append(b.Old, Member{Name: name, PeerURLs: peerURLs, ClientURLs: clientURLs})
+	if slices.ContainsFunc(b.Old, func(m Member) bool { return address.SameSet(m.PeerURLs, peerURLs) }) {
+		return
 	}
+	added := Member{Name: name, PeerURLs: peerURLs, ClientURLs: clientURLs}
+	if i := slices.IndexFunc(b.Old, added.differsByTLS); i >= 0 {
+		b.Old[i].PeerURLs = slices.Concat(peerURLs, b.Old[i].PeerURLs)
+		b.Old[i].ClientURLs = slices.Concat(clientURLs, b.Old[i].ClientURLs)
+	} else {
+		b.Old = append(b.Old, added)
+	}
+}
+
+// differsByTLS reports whether two members are the same one before and after `tls enable`. That command
+// changes the scheme of a peer URL, and with --safe also its port.
+func (m Member) differsByTLS(other Member) bool {
+	for _, own := range m.PeerURLs {
+		for _, theirs := range other.PeerURLs {
+			x, errX := url.Parse(own)
+			y, errY := url.Parse(theirs)
+			if errX == nil && errY == nil && x.Scheme != y.Scheme && address.SameHost(x, y) &&
+				(x.Port() == y.Port() || m.Name != "" && m.Name == other.Name) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Outsiders returns the old members whose machines have no part in the plan, by name or else by URL.
 func (b Basis) Outsiders() (names []string) {
 	for _, old := range b.Old {
 		here := func(m Member) bool {
-			return slices.ContainsFunc(m.PeerURLs, func(u string) bool { return address.In(old.PeerURLs, u) })
+			return m.differsByTLS(old) ||
+				slices.ContainsFunc(m.PeerURLs, func(u string) bool { return address.In(old.PeerURLs, u) })
 		}
 		if !slices.ContainsFunc(b.Members, here) {
 			names = append(names, cmp.Or(old.Name, strings.Join(old.PeerURLs, ",")))

@@ -43,7 +43,7 @@ func (r *Restoration) relateFile() {
 		isStored := slices.ContainsFunc(r.present.stored, func(own dbfile.Member) bool {
 			return own.Name == r.basis.Members[0].Name && overlap(m.PeerURLs, own.PeerURLs)
 		})
-		return isStored || overlap(m.PeerURLs, r.basis.Members[0].PeerURLs)
+		return isStored || isPlanned(cluster.Basis{Members: r.basis.Members[:1]}, m.Name, m.PeerURLs)
 	})
 	if id, err := r.site.Machine.Whose(e); err == nil {
 		r.basis.OldClusterID = object.ClusterID(id.Cluster)

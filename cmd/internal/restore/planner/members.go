@@ -20,10 +20,10 @@ func overlap(a, b []string) bool {
 	return slices.ContainsFunc(a, func(u string) bool { return address.In(b, u) })
 }
 
-// isPlanned reports whether the new cluster has a member at one of the peer URLs.
-func isPlanned(b cluster.Basis, peers []string) bool {
-	at := func(m cluster.Member) bool { return overlap(m.PeerURLs, peers) }
-	return slices.ContainsFunc(b.Members, at)
+// isPlanned reports whether the new cluster has a member at one of the peer URLs, with or without TLS.
+func isPlanned(b cluster.Basis, name string, peers []string) bool {
+	b.Old = []cluster.Member{{Name: name, PeerURLs: peers}}
+	return len(b.Outsiders()) == 0
 }
 
 // grownCluster returns the present voters as an initial cluster if one of them answers that the backup does
@@ -39,7 +39,7 @@ func (r *Restoration) grownCluster() string {
 			continue
 		}
 		hasOwn = hasOwn || m.Name == own.Name && address.SameSet(m.PeerURLs, own.PeerURLs)
-		grown = grown || r.present.answers(m) && !isPlanned(r.basis, m.PeerURLs)
+		grown = grown || r.present.answers(m) && !isPlanned(r.basis, m.Name, m.PeerURLs)
 		for _, u := range m.PeerURLs {
 			pairs = append(pairs, m.Name+"="+u)
 		}
@@ -67,7 +67,7 @@ func (r *Restoration) refuseRunning(ctx context.Context) (err error) {
 		}
 	}
 	for _, m := range r.present.Members {
-		if !r.basis.Moved && r.present.answers(m) && !isPlanned(r.basis, m.PeerURLs) &&
+		if !r.basis.Moved && r.present.answers(m) && !isPlanned(r.basis, m.Name, m.PeerURLs) &&
 			m.Name != r.basis.Members[0].Name {
 			names = append(names, m.Name)
 		}
@@ -100,7 +100,7 @@ func (r *Restoration) listeningOutsiders(ctx context.Context) ([]string, error) 
 		for _, u := range slices.Concat(m.PeerURLs, m.ClientURLs) {
 			samePort := func(listener string) bool { return parseURL(listener).Port() == parseURL(u).Port() }
 			isOwn := address.IsHere(u) && slices.ContainsFunc(own, samePort)
-			if !isOwn && !isPlanned(r.basis, m.PeerURLs) {
+			if !isOwn && !isPlanned(r.basis, m.Name, m.PeerURLs) {
 				nameAt[u] = cmp.Or(m.Name, u)
 			}
 		}
@@ -121,7 +121,7 @@ func parseURL(raw string) *url.URL {
 // LeftOut returns the old members that can be added again at their addresses, by name.
 func LeftOut(b cluster.Basis) (all []cluster.Member) {
 	for _, m := range b.Old {
-		if !b.Moved && len(m.PeerURLs) > 0 && !isPlanned(b, m.PeerURLs) {
+		if !b.Moved && len(m.PeerURLs) > 0 && !isPlanned(b, m.Name, m.PeerURLs) {
 			m.Name = cmp.Or(m.Name, parseURL(m.PeerURLs[0]).Hostname())
 			all = append(all, m)
 		}

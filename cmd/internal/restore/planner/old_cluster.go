@@ -50,7 +50,7 @@ func addPresentAddresses(b *cluster.Basis, configured map[string][]string) {
 	}
 	for i, m := range b.Old {
 		now := configured[m.Name]
-		if !isPlanned(*b, now) && !overlap(m.PeerURLs, now) {
+		if !isPlanned(*b, m.Name, now) && !overlap(m.PeerURLs, now) {
 			b.Old[i].PeerURLs = slices.Concat(now, m.PeerURLs)
 		}
 	}
