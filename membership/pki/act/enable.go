@@ -275,12 +275,23 @@ func awaitGone(ctx context.Context, j *job, protocol clients.Protocol, quiet tim
 		what, advice = "plaintext", hint.F("switch them to https ({steward tls issue --client NAME --out DIR})")
 		protocols = append(protocols, clients.Unknown)
 	}
+	began := time.Now()
 	return j.Await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {
 		left, err := connected(ctx, j, quiet, protocols...)
 		if err != nil || len(left) == 0 {
 			return err
 		}
-		return fmt.Errorf("%s; %s, or repeat this command with --ignore-client %s",
-			strings.Join(clients.Describe(left), ", "), advice, left[0].Addr.Addr())
+		return explainLingering(left, began, advice)
 	})
+}
+
+// explainLingering gives advice only about clients that are connected, or have connected since the wait
+// began, as a job does. The others have left, such as a stewardd that the plan has switched.
+func explainLingering(left []clients.Client, began time.Time, advice hint.Text) error {
+	left = slices.DeleteFunc(left, func(c clients.Client) bool { return !c.Open && c.Since.Before(began) })
+	if len(left) == 0 {
+		return errors.New("all have left; checking that none returns")
+	}
+	return fmt.Errorf("%s; %s, or repeat this command with --ignore-client %s",
+		strings.Join(clients.Describe(left), ", "), advice, left[0].Addr.Addr())
 }
