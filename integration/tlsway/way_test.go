@@ -82,8 +82,23 @@ func (w *way) enable() {
 	local.Kill()
 	r.finish(1)
 	manual.Shows(t, "tls-enable", r.commands[0].Tail(1<<20))
+	w.checkEtcdctl(r.commands[0].Tail(1 << 20))
 	w.checkPhase("mutual TLS", oldOnly)
 	w.checkMasters()
+}
+
+// checkEtcdctl pastes the variables of the last screen, and uses their files from the restored node kit.
+func (w *way) checkEtcdctl(screen string) {
+	_, exports, _ := strings.Cut(screen, "etcdctl now needs:")
+	exports, _, _ = strings.Cut(exports, "\n\n") // an installer's task can follow
+	if !strings.Contains(exports, "Cron jobs and scripts that call etcdctl need these too, or they hang") {
+		w.t.Errorf("the last screen does not mention jobs: %s", exports)
+	}
+	w.net.Machines[0].Script(w.t, `cd /root
+		steward backup kit --recipient "$(steward identity new kit-key.txt)"
+		steward restore kit --to /root/kit --identity kit-key.txt --yes
+		`+strings.ReplaceAll(exports, "=/", "=/root/kit/")+`
+		etcdctl --dial-timeout 1m --command-timeout 1m member list`)
 }
 
 func (w *way) rotateLeaf() {

@@ -160,12 +160,14 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.R
 			"canary", fmt.Sprintf("%s, %d failed, slowest %v", term.Counted(count.Writes, "write", "writes"),
 				count.Failed, time.Duration(count.SlowestMillis)*time.Millisecond),
 			"next", hint.F("on each master, store the new files: {steward backup kit}").String())
-		for i, variable := range part.EtcdctlVariables() {
-			if i == 0 {
-				page.Line("")
-				page.Line("On this machine, etcdctl now needs:")
+		if variables := part.EtcdctlVariables(); len(variables) > 0 {
+			page.Line("")
+			page.Line("On this machine, etcdctl now needs:")
+			for _, variable := range variables {
+				page.Line("  export %s", term.ShellWord(variable))
 			}
-			page.Line("  export %s", term.ShellWord(variable))
+			// As a comment, the sentence can be pasted into a shell with the lines above.
+			page.Line("  # Cron jobs and scripts that call etcdctl need these too, or they hang.")
 		}
 		printInstallerTask(page, all.Machine().MissingInstallerKey())
 	}); err != nil || count.Failed == 0 {
