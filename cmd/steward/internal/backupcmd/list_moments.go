@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -36,7 +37,7 @@ func momentsTable(p *term.Page, l *backup.Listing, now time.Time) {
 		timelineTables(p, a, now)
 	}
 	p.Line("")
-	recordedLines(p, a, now)
+	recordedLines(p, l, now)
 }
 
 // timelineTables gives each timeline a table under its name: a column for it would not fit 80 columns.
@@ -154,7 +155,8 @@ func verifiedReach(w backup.MomentWindow, now time.Time) string {
 
 // recordedLines report the progress of recording, so that an idle cluster and a dead recorder can be
 // distinguished.
-func recordedLines(p *term.Page, a *backup.AnyMoment, now time.Time) {
+func recordedLines(p *term.Page, l *backup.Listing, now time.Time) {
+	a := l.AnyMoment
 	for _, r := range a.Recorded {
 		age := now.Sub(r.Time)
 		line := fmt.Sprintf("Recorded through revision %d of timeline %s as of %s, %s ago, by %s", r.Through,
@@ -177,6 +179,12 @@ func recordedLines(p *term.Page, a *backup.AnyMoment, now time.Time) {
 		if r.Ended == "" {
 			filledLines(p, a, r)
 		}
+	}
+	// A recorder's first mark has no time, so the ended timeline would have the last word for a minute.
+	if len(a.Recorded) > 0 && len(l.Backups) > 0 && !slices.ContainsFunc(a.Recorded,
+		func(r backup.RecordedThrough) bool { return r.Ended == "" || r.Timeline == l.Backups[0].Timeline }) {
+		p.Line("No recorder has reported on timeline %s yet, which can take a minute. To check: %s",
+			l.Backups[0].Timeline, hint.F("{steward health}"))
 	}
 	if a.Orphans > 0 {
 		p.Line("Unusable: %s without a snapshot before them.", term.Counted(a.Orphans, "segment", "segments"))
