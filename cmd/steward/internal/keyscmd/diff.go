@@ -79,8 +79,12 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 			return err
 		}
 	}
-	if err := out.End(command.Counted{Count: out.N}); err != nil || out.N == 0 {
+	if err := out.End(command.Counted{Count: out.N}); err != nil {
 		return err
+	}
+	if out.N == 0 {
+		s.Note("no key differs")
+		return nil
 	}
 	later := fromfile.Options{Name: o.toFile, SkipHashCheck: o.file.SkipHashCheck}
 	return command.Wanting(hint.F("{steward keys history KEY %s} shows when a key was changed", later.Args()), "%s",
