@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,7 +81,14 @@ func configShow(_ context.Context, s *command.Session) error {
 		}
 	}
 	return s.Answer(out, func(p *term.Page) {
-		printSettings(p, out.Settings)
+		shown := out.Settings
+		if term.IsTerminal(s.Stdout) && !p.Wide {
+			shown = slices.DeleteFunc(slices.Clone(shown), func(v config.Setting) bool { return v.From == "default" })
+		}
+		printSettings(p, shown)
+		if n := len(out.Settings) - len(shown); n > 0 {
+			p.Line("%s not shown: -o wide", term.Counted(n, "default", "defaults"))
+		}
 		p.Line("")
 		out.Machine.printFields(p, time.Now())
 	})
