@@ -64,7 +64,7 @@ type Options struct {
 	Progress point.Progress
 	Inspect  restore.Inspector
 	// Located is called with the restore point before it is fetched.
-	Located func(point.Resolved)
+	Located func(*point.Located)
 	// Note receives details that can name keys, and so are not for the report.
 	Note func(format string, a ...any)
 }
@@ -188,7 +188,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		r.asOf = l.AsOf
 		r.report.Timeline, r.report.Snapshot, r.report.Segments = at.Timeline, at.Snapshot, at.Segments
 		if r.Located != nil {
-			r.Located(at)
+			r.Located(l)
 		}
 	}
 	r.beginPhase("fetch")

@@ -236,7 +236,7 @@ func TestStoreDown(t *testing.T) {
 		Repo: r, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}}, Host: "m1",
 		Unencrypted: true, Spool: snapshot.SpoolOptions{Dir: t.TempDir()},
 	}))
-	o := Options{Repo: r, Scratch: t.TempDir(), Host: "h", Located: func(point.Resolved) { s3.Kill() }}
+	o := Options{Repo: r, Scratch: t.TempDir(), Host: "h", Located: func(*point.Located) { s3.Kill() }}
 	for _, when := range []string{"during", "before"} {
 		if res, err := Run(ctx, o); !errors.Is(err, store.Unreachable) {
 			t.Errorf("%s the drill: %+v, %v", when, res, err)

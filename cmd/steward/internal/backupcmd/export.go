@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
@@ -100,6 +101,7 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
+	restorecmd.WarnOfExport(ctx, s, from, q.Point, out.File)
 	return reportExport(s, out)
 }
 

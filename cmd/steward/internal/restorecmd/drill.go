@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
@@ -30,6 +31,7 @@ type drillOptions struct {
 	apiServer string
 	noAPI     bool
 	deletions deletionCheck
+	at        *point.Located
 }
 
 // Drill returns `steward drill`.
@@ -76,6 +78,9 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
+	if res.OK {
+		defer d.warnOfDrop(ctx, s)
+	}
 	// A cached snapshot has the signed content, so a failure with it is one of the backup.
 	if res.Standby != nil && (res.OK || !res.Standby.Cached) {
 		return answerStandbyDrill(s, res)
@@ -100,6 +105,19 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	return command.Wanting(res.Advice.Or(hint.F("delete nothing; take a good backup now: {steward backup create}")),
 		"the drill has failed: %s", res.Problem)
+}
+
+// warnOfDrop comes after the drill, whose times must be those of a restore.
+func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
+	bounded, cancel := context.WithTimeout(ctx, lossPatience)
+	defer cancel()
+	switch drop, err := keydrop.Find(bounded, d.at, d.deletions.view); {
+	case drop != nil:
+		s.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left.", drop.Left, drop.Before.Keys)
+		s.Note("  They were there at revision %d.", drop.Before.Revision)
+	case err != nil && ctx.Err() == nil:
+		s.Note("not checked whether most keys were deleted before this point: %v", err)
+	}
 }
 
 // warnOfLayout fails no drill: it says nothing about the backups, nor about other masters.
@@ -151,9 +169,9 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 	o = drill.Options{
 		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update,
 		Note: s.Note, Inspect: d.deletions.inspect,
-		Located: func(p point.Resolved) {
-			d.deletions.at.Timeline = p.Timeline
-			s.NoteUnusualPoint(p)
+		Located: func(at *point.Located) {
+			d.at, d.deletions.at.Timeline = at, at.Timeline
+			s.NoteUnusualPoint(at.Resolved())
 		},
 		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
 		Quota: s.Quota(),

@@ -116,12 +116,7 @@ func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.
 	if err == nil {
 		err = doubtOf(l)
 	}
-	var stale []int64
-	for _, k := range l.Keys {
-		if k.Fate != past.Kept {
-			stale = append(stale, k.Lease)
-		}
-	}
+	stale := staleLeases(l)
 	switch {
 	case err != nil && c.changed:
 		return fail.Refused(fmt.Errorf("cannot tell which leases have changed: %w", err),
@@ -138,10 +133,19 @@ func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.
 	if len(stale) == 0 {
 		return nil
 	}
-	slices.Sort(stale)
-	stale = slices.Compact(stale)
 	noteLeases(s, l, stale, laterState(l, at))
 	return c.offer(ctx, s, stale)
+}
+
+// staleLeases returns the leases that have lost a key, sorted.
+func staleLeases(l past.Leases) (stale []int64) {
+	for _, k := range l.Keys {
+		if k.Fate != past.Kept {
+			stale = append(stale, k.Lease)
+		}
+	}
+	slices.Sort(stale)
+	return slices.Compact(stale)
 }
 
 func (c *leaseChoice) compare(ctx context.Context, s *command.Session, later *past.Later,
