@@ -7,8 +7,10 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
 )
 
 func task(t local.Task) local.Step {
@@ -49,16 +51,41 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 	return r.onAll(ctx, task(local.ForgetMark), on)
 }
 
-func (r *run) startDaemons(ctx context.Context, on []*master) error {
+// askCodeEarly spares the person a question after minutes of work. A missing code never holds up etcd. A
+// master that joins another's plan is asked at the end, since that other master may replace the code.
+func (r *run) askCodeEarly(ctx context.Context, c incident.Choice) error {
+	needsCode := func(m *master) bool {
+		return m.facts.Blank && m.facts.Unfinished.NeedsCode && !slices.Contains(r.wishes.Gone, m.facts.Self.Label())
+	}
+	begins := c.Action == incident.RestoreKit ||
+		(c.Action.Weight() >= incident.Rejoin.Weight() && c.Action != incident.Continue)
+	isSettled := r.earlyCode != nil || r.options.newCode || r.secrets.joinCode != ""
+	if !begins || isSettled || !r.canDecide() || !slices.ContainsFunc(r.masters, needsCode) {
+		return nil
+	}
+	text, err := r.person.ask(ctx, term.AskSecret,
+		`Join code of steward setup ("lost" replaces it; Enter skips; input is hidden):`)
+	r.earlyCode = &text
+	if _, typo := provision.ParseCode(text); typo == nil {
+		r.secrets.joinCode = text
+	} else if text != "" && text != "lost" {
+		r.Note("%v; you will be asked again at the end", typo)
+	}
+	return err
+}
+
+func (r *run) startDaemons(ctx context.Context, on []*master) (err error) {
 	hasDaemon := func(m *master) bool { return !m.facts.Unfinished.DaemonDown }
 	down := slices.DeleteFunc(slices.Clone(on), hasDaemon)
 	needsCode := slices.IndexFunc(down, func(m *master) bool { return m.facts.Unfinished.NeedsCode })
 	if needsCode < 0 {
 		return r.enrollAll(ctx, down)
 	}
-	isLost, err := r.askJoinCode(ctx)
-	if err != nil {
-		return err
+	isLost := r.earlyCode != nil && *r.earlyCode == "lost" && r.report.JoinCode == ""
+	if !isLost {
+		if isLost, err = r.askJoinCode(ctx); err != nil {
+			return err
+		}
 	}
 	if !isLost {
 		return r.enrollAll(ctx, down)

@@ -24,13 +24,14 @@ func TestMembersIn(t *testing.T) {
 type recordingWorker struct {
 	remote.Worker
 	actions []incident.Action
+	tasks   []local.Task
 	secrets local.Secrets
 }
 
 func (w *recordingWorker) Do(_ context.Context, step local.Step, secrets local.Secrets,
 	_ func(command.OpenPlan),
 ) (local.Outcome, error) {
-	w.actions, w.secrets = append(w.actions, step.Action), secrets
+	w.actions, w.tasks, w.secrets = append(w.actions, step.Action), append(w.tasks, step.Task), secrets
 	return local.Outcome{}, nil
 }
 
@@ -88,5 +89,22 @@ func TestRosterStoredAfterTheLook(t *testing.T) {
 	m.facts.Unfinished.DaemonDown = true
 	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "typed" {
 		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
+	}
+}
+
+// A person who has answered "lost" at the start is not asked again, and the code is replaced only once.
+func TestCodeLostEarly(t *testing.T) {
+	t.Parallel()
+	w, r := &recordingWorker{}, &run{options: &options{}, earlyCode: new("lost")}
+	m := &master{Worker: w, name: "m2"}
+	m.facts.Unfinished.DaemonDown, m.facts.Unfinished.NeedsCode = true, true
+	for range 2 {
+		if err := r.startDaemons(t.Context(), []*master{m}); err != nil {
+			t.Fatal(err)
+		}
+		r.report.JoinCode, r.secrets.joinCode = "new", "new"
+	}
+	if want := []local.Task{local.NewCode, local.Enroll}; !slices.Equal(w.tasks, want) {
+		t.Errorf("got %v, want %v", w.tasks, want)
 	}
 }

@@ -36,6 +36,8 @@ type run struct {
 	// mayBeStopped is set from the first step that stops etcd until a restore has ended.
 	mayBeStopped   bool
 	hasCheckedKits bool
+	// earlyCode is the answer to the question for the join code before the first step; nil before that.
+	earlyCode *string
 	// announced are the hosts whose package's etcd the person has agreed to stop.
 	announced []string
 	// logins counts how often the person has been asked for etcd's password.
@@ -189,6 +191,9 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	}
 	noKit, err := r.checkNewMachine(ctx, c)
 	if noKit || err != nil {
+		return err
+	}
+	if err = r.askCodeEarly(ctx, c); err != nil {
 		return err
 	}
 	r.remember(ctx, c)

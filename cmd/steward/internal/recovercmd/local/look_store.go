@@ -320,6 +320,11 @@ func (l *look) findUnfinished(ctx context.Context) {
 	_, u.Changed = marksOf(l.Call).read(changedMark)
 	u.Changed = u.Changed && !l.isRolledBack
 	l.findNewAddress()
+	if l.facts.Blank && l.Config.Trust.RosterKey != "" && len(l.quiet.Repos) > 0 && l.facts.Store.Problem == "" {
+		bounded, cancel := context.WithTimeout(ctx, storeWithin)
+		defer cancel()
+		u.NeedsCode = provision.MustJoin(bounded, l.Config, l.quiet.Repos[0])
+	}
 	if !u.Changed || l.Config.Store == "" || l.facts.Blank {
 		return
 	}
