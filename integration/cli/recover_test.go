@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -64,6 +65,12 @@ func TestRecover(t *testing.T) {
 	d.wantIdentityCheckedFirst(m1)
 	screen = manual.Shows(t, "recover-ssh", d.recovers(d.laptop, d.overSSH()))
 	wantBrief(t, screen)
+	if before, _, _ := strings.Cut(screen, "the cluster is restored"); !strings.Contains(before, "Join code") {
+		t.Error("want the question for the join code before the restore")
+	}
+	if strings.Contains(screen, "discarded writes") {
+		t.Error("the survivor's restore has discarded no write")
+	}
 	d.wantWhole(m1, m2, m3)
 	again := d.recovers(d.laptop, d.overSSH())
 	if strings.Contains(again, "running:") {
@@ -81,8 +88,16 @@ func TestRecoverOnEach(t *testing.T) {
 	before, kept := d.awaitStored(m1), d.written
 	d.write(m1)
 	d.awaitStored(m1)
+	all := d.written
 	d.written = kept
-	d.recoversOnEach(fmt.Sprint("steward recover --to-revision ", before), d.n.Machines...)
+	screen := d.recoversOnEach(fmt.Sprint("steward recover --to-revision ", before), d.n.Machines...)
+	d.wantWhole(m1, m2, m3)
+	back := regexp.MustCompile(`take the restore back:\s+(steward .*)`).FindStringSubmatch(screen)
+	if back == nil {
+		t.Fatal("the screen does not say how to take the restore back")
+	}
+	d.written = all
+	d.recoversOnEach(back[1], d.n.Machines...)
 	d.wantWhole(m1, m2, m3)
 
 	d.write(m1)

@@ -1,11 +1,13 @@
 package restorecmd
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
@@ -58,6 +60,7 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 		} else {
 			c.item("Start or restart the clients of this etcd.")
 		}
+		c.addWayBack(ctx)
 		c.addOldData(st)
 	}
 	if f.Parent != nil {
@@ -145,9 +148,13 @@ func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
 		}
 		c.item("On every "+where+", restart the kubelet:", hint.F("{systemctl restart kubelet}"))
 	}
-	c.item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
-		append(c.kubectlSetting(), hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))...)
-	c.item("Restart every operator and ingress controller:",
+	where, setting := "Where you use kubectl", c.kubectlSetting()
+	if setting != nil {
+		where = "On " + command.Hostname()
+	}
+	c.item(where+", restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
+		append(setting, hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))...)
+	c.item("There, restart every operator and ingress controller:",
 		hint.F("{kubectl -n NAMESPACE rollout restart deployment}"))
 	if !reconciled && !c.isSecondary(c.Machine()) {
 		c.item("Check that Kubernetes has reconciled:", c.verifyCommand())
@@ -164,6 +171,24 @@ func (c checklist) kubectlSetting() []hint.Text {
 		return nil
 	}
 	return []hint.Text{hint.F("{export %s}", "KUBECONFIG="+client.Kubeconfig())}
+}
+
+// addWayBack names the last revision before the restore. A time could lie after the recorder's last mark.
+func (c checklist) addWayBack(ctx context.Context) {
+	if c.at == nil || c.basis.Clone || c.basis.Moved || isLocal(c.Session) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lossPatience)
+	defer cancel()
+	r, err := c.Silent().Repository(ctx)
+	if err != nil {
+		return
+	}
+	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
+	if last, err := point.Locate(ctx, r, replaced, point.Options{}); err == nil && last.Revision > c.at.Revision {
+		c.item("Check the data. The store has the discarded writes. To take the restore back:",
+			onAnyMaster(c.Session, hint.F("{steward recover --to-revision %d}", last.Revision)))
+	}
 }
 
 func (c checklist) addOldData(st *plan.Status) {

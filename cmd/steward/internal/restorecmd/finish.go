@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
@@ -20,6 +21,7 @@ type finishedRestore struct {
 	*command.Session
 	options *reconcileOptions
 	basis   cluster.Basis
+	at      *point.Located // that of the kind
 	// behind is the number of masters that the plan has finished without.
 	behind int
 	// fenced is a time at which no API server of the plan ran, by this machine's clock.

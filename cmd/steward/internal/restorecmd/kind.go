@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
@@ -27,6 +28,8 @@ type kind struct {
 	plancmd.Base
 	kit       planner.KitOptions
 	reconcile reconcileOptions
+	// at is the restore point, if this process has made the plan.
+	at *point.Located
 }
 
 func newKind() *kind {
@@ -171,7 +174,7 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 		return nil
 	}
 	s.Note("the cluster is restored")
-	f := finishedRestore{Session: s, options: &k.reconcile, basis: b, behind: len(st.Behind())}
+	f := finishedRestore{Session: s, options: &k.reconcile, basis: b, at: k.at, behind: len(st.Behind())}
 	if step := state.Steps[cluster.StepName(cluster.Replace, 0, party)]; step != nil {
 		f.fenced = step.Began
 	}

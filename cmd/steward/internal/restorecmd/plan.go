@@ -167,6 +167,7 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 	if err != nil {
 		return true, err
 	}
+	o.kind.at = r.Located()
 	defer o.deletions.warn(ctx, s) // without a trial, only this part reads the whole database
 	return true, o.kind.runPart(ctx, &plancmd.Plans{Session: s, Store: r.Plans}, runner, p, p.Parties()[0])
 }
