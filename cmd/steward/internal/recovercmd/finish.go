@@ -55,7 +55,8 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 // master that joins another's plan is asked at the end, since that other master may replace the code.
 func (r *run) askCodeEarly(ctx context.Context, c incident.Choice) error {
 	needsCode := func(m *master) bool {
-		return m.facts.Blank && m.facts.Unfinished.NeedsCode && !slices.Contains(r.wishes.Gone, m.facts.Self.Label())
+		f := m.facts
+		return f.Blank && f.Unfinished.NeedsCode && !slices.Contains(r.wishes.Gone, f.Self.Label())
 	}
 	begins := c.Action == incident.RestoreKit ||
 		(c.Action.Weight() >= incident.Rejoin.Weight() && c.Action != incident.Continue)

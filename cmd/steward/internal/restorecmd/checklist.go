@@ -185,7 +185,8 @@ func (c checklist) addWayBack(ctx context.Context) {
 		return
 	}
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
-	if last, err := point.Locate(ctx, r, replaced, point.Options{}); err == nil && last.Revision > c.at.Revision {
+	last, err := point.Locate(ctx, r, replaced, point.Options{})
+	if err == nil && last.Revision > c.at.Revision {
 		c.item("Check the data. The store has the discarded writes. To take the restore back:",
 			onAnyMaster(c.Session, hint.F("{steward recover --to-revision %d}", last.Revision)))
 	}

@@ -12,7 +12,9 @@ import (
 
 // WarnOfExport names the deletions under way and the stale locks in an exported file; "" is a stream. Locks
 // are compared only with the store, since an export never connects to the cluster.
-func WarnOfExport(ctx context.Context, s *command.Session, view backup.ViewOptions, p point.Point, file string) {
+func WarnOfExport(ctx context.Context, s *command.Session, view backup.ViewOptions, p point.Point,
+	file string,
+) {
 	if file == "" {
 		s.Note("not checked for deletions under way or stale locks: that needs --to FILE")
 		return
@@ -26,7 +28,8 @@ func WarnOfExport(ctx context.Context, s *command.Session, view backup.ViewOptio
 	deletions := deletionCheck{view: stored.View, at: point.Point{Timeline: at.Timeline}}
 	deletions.inspect(ctx, file, 0)
 	deletions.warn(ctx, s)
-	l, err := past.CompareLeases(ctx, &past.Later{Repo: stored, At: at, Scratch: s.SpoolDir, Patience: glance},
+	later := &past.Later{Repo: stored, At: at, Scratch: s.SpoolDir, Patience: glance}
+	l, err := past.CompareLeases(ctx, later,
 		past.LeaseOptions{Rebuilt: past.LeasedIn(ctx, file, at.Revision), Patience: lossPatience})
 	if stale := staleLeases(l); len(stale) > 0 {
 		noteLeases(s, l, stale, laterState(l, at))
