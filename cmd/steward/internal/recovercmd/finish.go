@@ -60,16 +60,16 @@ func (r *run) askCodeEarly(ctx context.Context, c incident.Choice) error {
 	}
 	begins := c.Action == incident.RestoreKit ||
 		(c.Action.Weight() >= incident.Rejoin.Weight() && c.Action != incident.Continue)
-	isSettled := r.earlyCode != nil || r.options.newCode || r.secrets.joinCode != ""
+	isSettled := r.hasAskedCode || r.options.newCode || r.secrets.joinCode != ""
 	if !begins || isSettled || !r.canDecide() || !slices.ContainsFunc(r.masters, needsCode) {
 		return nil
 	}
 	text, err := r.person.ask(ctx, term.AskSecret,
 		`Join code of steward setup ("lost" replaces it; Enter skips; input is hidden):`)
-	r.earlyCode = &text
+	r.hasAskedCode, r.isCodeLost = true, text == "lost"
 	if _, typo := provision.ParseCode(text); typo == nil {
 		r.secrets.joinCode = text
-	} else if text != "" && text != "lost" {
+	} else if text != "" && !r.isCodeLost {
 		r.Note("%v; you will be asked again at the end", typo)
 	}
 	return err
@@ -82,7 +82,7 @@ func (r *run) startDaemons(ctx context.Context, on []*master) (err error) {
 	if needsCode < 0 {
 		return r.enrollAll(ctx, down)
 	}
-	isLost := r.earlyCode != nil && *r.earlyCode == "lost" && r.report.JoinCode == ""
+	isLost := r.isCodeLost && r.report.JoinCode == ""
 	if !isLost {
 		if isLost, err = r.askJoinCode(ctx); err != nil {
 			return err

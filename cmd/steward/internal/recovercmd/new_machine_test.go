@@ -95,7 +95,7 @@ func TestRosterStoredAfterTheLook(t *testing.T) {
 // A person who has answered "lost" at the start is not asked again, and the code is replaced only once.
 func TestCodeLostEarly(t *testing.T) {
 	t.Parallel()
-	w, r := &recordingWorker{}, &run{options: &options{}, earlyCode: new("lost")}
+	w, r := &recordingWorker{}, &run{options: &options{}, isCodeLost: true}
 	m := &master{Worker: w, name: "m2"}
 	m.facts.Unfinished.DaemonDown, m.facts.Unfinished.NeedsCode = true, true
 	for range 2 {

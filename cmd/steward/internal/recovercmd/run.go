@@ -37,8 +37,8 @@ type run struct {
 	// mayBeStopped is set from the first step that stops etcd until a restore has ended.
 	mayBeStopped   bool
 	hasCheckedKits bool
-	// earlyCode is the answer to the question for the join code before the first step; nil before that.
-	earlyCode *string
+	// hasAskedCode is set once the join code was asked for before the first step. isCodeLost is one answer.
+	hasAskedCode, isCodeLost bool
 	// announced are the hosts whose package's etcd the person has agreed to stop.
 	announced []string
 	// logins counts how often the person has been asked for etcd's password.
