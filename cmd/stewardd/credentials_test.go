@@ -63,8 +63,10 @@ func credentialCases() []credentialCase {
 		unused(s3, "copy-ca=x", id, secret), unused("{store: DIR/copy}", id), unused("{store: DIR/copy}", key),
 		unused("", "s3-access-key-id=a\nb", "s3-secret-access-key=open"),
 		// The unit loads kubeadm's files whether etcd has TLS or not. The others are always in use.
-		{files: []string{"etcd-ca=x", "etcd-cert=x", "etcd-key=x", "notify-urls=generic+SERVER", "ping-url=SERVER",
-			"age-identity=" + forge.Must(age.GenerateX25519Identity()).String()}},
+		{files: []string{
+			"etcd-ca=x", "etcd-cert=x", "etcd-key=x", "notify-urls=generic+SERVER", "ping-url=SERVER",
+			"age-identity=" + forge.Must(age.GenerateX25519Identity()).String(),
+		}},
 		{
 			files: []string{token + "&se=" + time.Now().Add(72*time.Hour).UTC().Format(time.RFC3339)}, copy: azure,
 			finding: `SAS token of copy second expires in 2 days.*\[token-expires\](?s:.*)copy-azure-sas-token`,

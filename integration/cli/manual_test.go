@@ -1,10 +1,10 @@
 package cli
 
 import (
-	"regexp"
-	"os/exec"
 	"fmt"
 	"os"
+	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"

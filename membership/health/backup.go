@@ -120,6 +120,7 @@ type Backup struct {
 
 type upkeepFacts = aside.Value[backupFacts] //nolint:unused // aside.Of reads it
 
+//nolint:unused // aside.Of reads it
 type backupFacts struct {
 	upkeep.Facts
 	Credentials credential.Facts

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/integration/lab"
 	"etcd-steward/internal/term"
 )
 
@@ -30,7 +29,7 @@ func TestCommandReference(t *testing.T) {
 	}
 	slices.Sort(shared)
 	want += "\n## Shared flags\n\n```text\n" + strings.Join(slices.Compact(shared), "") + "```\n"
-	page := lab.Path("docs/reference/commands.md")
+	const page = "../../../../docs/reference/commands.md"
 	if os.Getenv("STEWARD_UPDATE") != "" {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil { //nolint:gosec // a public page
 			t.Fatal(err)

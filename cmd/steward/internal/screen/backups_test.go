@@ -21,7 +21,8 @@ func TestOneScale(t *testing.T) {
 		}
 	}
 	reach := []verify.Reach{
-		{Level: marks.LevelProven, To: 4}, {Level: marks.LevelRebuilt, To: 6},
+		{Level: marks.LevelProven, To: 4},
+		{Level: marks.LevelRebuilt, To: 6},
 		{Level: marks.LevelContent, To: 9},
 	}
 	if got := LogReach(reach, 9); got != "deep to 6, database" {
