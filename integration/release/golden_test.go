@@ -68,7 +68,8 @@ func goldenArchives(t *testing.T) []string {
 // readGolden verifies and restores a golden repository with the steward in the shell's PATH.
 func readGolden(t *testing.T, s *shell) {
 	list := s.run("steward backup list 2>&1")
-	if strings.Contains(list, "warning") || strings.Count(list, "deep, ") != 3 {
+	backups, _, _ := strings.Cut(list, "ANY MOMENT")
+	if strings.Contains(list, "warning") || strings.Count(backups, "deep, ") != 3 {
 		t.Errorf("want three backups with their verifications:\n%s", list)
 	}
 	contains(t, "the list", list, "Recorded through revision")
