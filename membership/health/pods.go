@@ -54,7 +54,8 @@ func (j *judge) adviceInPods(k Kind, id uint64) hint.Text {
 		return hint.F("if that was a mistake: {steward keys apply --prefix --timeline %s --to-revision %d}",
 			j.Backup.Drop.Timeline, j.Backup.Drop.Revision)
 	case "endpoint", "misrouted":
-		return hint.Plain("let the endpoints name the members' Service, and each member advertise its pod's own name; " +
+		return hint.Plain("drop the endpoint of a removed member; " +
+			"let the endpoints name the members' Service, and each member advertise its pod's own name; " +
 			"in a copy that has the original's store, the members shown here are the original's")
 	case "certificate", "tls":
 		return hint.Plain("put valid certificates into the Secret, and restart the pods one at a time")

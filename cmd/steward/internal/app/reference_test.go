@@ -1,6 +1,7 @@
 package app
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -13,12 +14,13 @@ import (
 const referenceHead = `# Commands
 
 This page is generated from ` + "`steward COMMAND --help-all`" + `, and ` + "`man steward`" + ` has the same text. The flags
-that several commands share are explained [at the end](#shared-flags).
+that several commands share are explained [at the end](#shared-flags). For the daemon, read ` + "`man stewardd`" + `.
 `
 
 // TestCommandReference keeps the manual's page equal to the help. STEWARD_UPDATE=1 writes the page.
 func TestCommandReference(t *testing.T) {
-	want, shared := referenceHead, []string{}
+	var want, index string
+	var shared []string
 	for _, c := range Tree(Options{}).Root.All() {
 		if c.Hidden {
 			continue
@@ -26,7 +28,11 @@ func TestCommandReference(t *testing.T) {
 		text, rows := referenceOf(t, c)
 		want += "\n## " + strings.TrimSpace("steward "+c.Path()) + "\n\n```text\n" + text + "```\n"
 		shared = append(shared, rows...)
+		if c.Path() != "" && !strings.Contains(c.Path(), " ") {
+			index += fmt.Sprintf("- [%s](#steward-%[1]s): %s\n", c.Path(), c.Summary)
+		}
 	}
+	want = referenceHead + "\n" + index + want
 	slices.Sort(shared)
 	want += "\n## Shared flags\n\n```text\n" + strings.Join(slices.Compact(shared), "") + "```\n"
 	const page = "../../../../docs/reference/commands.md"

@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,7 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 	res, err := pruning.Run(ctx, job)
 	s.StoreFull = res != nil && res.Full
 	if err != nil {
-		return err
+		return cmp.Or(ctx.Err(), err) // the object at which Ctrl-C has come is of no interest
 	}
 	return s.Answer(res, func(p *term.Page) {
 		if !shown {

@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 		rep, err = acceptLosses(ctx, s, job, rep)
 	}
 	if err != nil {
-		return err
+		return cmp.Or(ctx.Err(), err) // an object that Ctrl-C has cut off would look damaged
 	}
 	if err := s.Answer(rep, func(p *term.Page) { verifyPage(p, rep, time.Now()) }); err != nil {
 		return err
