@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -230,7 +231,20 @@ func (o *Object) Decode() (*unstructured.Unstructured, error) {
 	if err != nil {
 		return nil, o.malformed(badFields)
 	}
+	if o.lacksStatus(value) {
+		delete(fields, "status")
+	}
 	return &unstructured.Unstructured{Object: fields}, nil
+}
+
+// lacksStatus reports whether a CSINode is from before Kubernetes 1.37, whose Go type always prints a status.
+func (o *Object) lacksStatus(value runtime.Object) bool {
+	node, ok := value.(*storagev1.CSINode)
+	if !ok {
+		return false
+	}
+	c, _ := o.content() // the value was decoded from the content
+	return fieldOf(c.message, statusField(node)) == nil && !bytes.Contains(c.json, []byte(`"status":`))
 }
 
 // JSON returns the result of Decode as JSON, in less time.
@@ -242,6 +256,9 @@ func (o *Object) JSON() ([]byte, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return nil, o.malformed(badFields)
+	}
+	if o.lacksStatus(value) {
+		text = bytes.Replace(text, []byte(`,"status":{}`), nil, 1)
 	}
 	return text, nil
 }

@@ -122,3 +122,17 @@ func TestOpenShiftIsNamed(t *testing.T) {
 	_, err = r.Resolve("route")
 	must(t, err)
 }
+
+// TestStatusOfCSINode: only 1.37 stores and serves one.
+func TestStatusOfCSINode(t *testing.T) {
+	for want, status := range map[bool][]byte{false: nil, true: field(3)} {
+		message := slices.Concat(field(1, field(1, []byte("a"))), status)
+		o := objectAt("/registry/csinodes/a", kubetest.Envelope("storage.k8s.io/v1", "CSINode", message), nil)
+		u, err := o.Decode()
+		must(t, err)
+		text, err := o.JSON()
+		if (u.Object["status"] != nil) != want || bytes.Contains(text, []byte("status")) != want || err != nil {
+			t.Errorf("got %v and %s, %v; want a status: %v", u, text, err, want)
+		}
+	}
+}
