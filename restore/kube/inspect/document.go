@@ -72,7 +72,12 @@ func (p *documentPrinter) finish() error {
 
 func (p *documentPrinter) encodeObject(o *kube.Object) (text []byte, err error) {
 	var value any
-	if value, err = o.Typed(); err != nil {
+	if o.Is("storage.k8s.io", "csinodes") { // the Go type would add a status that only 1.37 stores
+		value, err = o.Decode()
+	} else {
+		value, err = o.Typed()
+	}
+	if err != nil {
 		return nil, err
 	}
 	if meta, ok := value.(metav1.Object); ok && !p.ManagedFields {
