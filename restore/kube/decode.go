@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -237,14 +236,14 @@ func (o *Object) Decode() (*unstructured.Unstructured, error) {
 	return &unstructured.Unstructured{Object: fields}, nil
 }
 
-// lacksStatus reports whether a CSINode is from before Kubernetes 1.37, whose Go type always prints a status.
+// lacksStatus reports whether the object was stored before its type had a status.
 func (o *Object) lacksStatus(value runtime.Object) bool {
-	node, ok := value.(*storagev1.CSINode)
-	if !ok {
+	m, ok := value.(Message)
+	if !ok || !versions.HasLateStatus(o.Group, o.Resource) {
 		return false
 	}
 	c, _ := o.content() // the value was decoded from the content
-	return fieldOf(c.message, statusField(node)) == nil && !bytes.Contains(c.json, []byte(`"status":`))
+	return fieldOf(c.message, statusField(m)) == nil && !bytes.Contains(c.json, []byte(`"status":`))
 }
 
 // JSON returns the result of Decode as JSON, in less time.

@@ -184,7 +184,7 @@ func checkIntact(o *kube.Object, t kube.Type, isFinished bool) error {
 		return fmt.Errorf("%w: its key does not fit the scope of its type", kube.ErrMalformed)
 	case !hasValidName(o.Ref):
 		return fmt.Errorf("%w: its name or namespace is invalid", kube.ErrMalformed)
-	case o.LossyWithoutStatus(), isFinished && o.Lossy():
+	case isFinished && o.Lossy(), !isFinished && o.LossyWithoutStatus():
 		return fail.Hint(errors.New("has fields that this steward does not know, which would be lost"),
 			"install a newer steward")
 	}

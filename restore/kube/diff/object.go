@@ -192,8 +192,7 @@ func caveatOf(a, b *kube.Object, differ, converted bool) string {
 
 // decodeObject is Object.Decode without the parts that the options leave out, which take most of the time.
 func (c *comparer) decodeObject(o *kube.Object) (*unstructured.Unstructured, error) {
-	// The Go type of a CSINode would add a status that only 1.37 stores.
-	if c.Metadata || isServed(o) || o.Is("storage.k8s.io", "csinodes") {
+	if c.Metadata || isServed(o) || versions.HasLateStatus(o.Group, o.Resource) {
 		return o.Decode()
 	}
 	value, err := o.Typed()

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/term/yamlout"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/internal/versions"
 )
 
 // documentPrinter prints one object, or a List, as kubectl does.
@@ -72,7 +73,7 @@ func (p *documentPrinter) finish() error {
 
 func (p *documentPrinter) encodeObject(o *kube.Object) (text []byte, err error) {
 	var value any
-	if o.Is("storage.k8s.io", "csinodes") { // the Go type would add a status that only 1.37 stores
+	if versions.HasLateStatus(o.Group, o.Resource) {
 		value, err = o.Decode()
 	} else {
 		value, err = o.Typed()
