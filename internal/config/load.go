@@ -277,6 +277,14 @@ func (r *resolver) dropS3() {
 // serviceDir returns the directory that systemd names in a variable, such as STATE_DIRECTORY; "" without one.
 func (c *Config) serviceDir(variable string) string {
 	dirs, _ := c.lookup(variable)
+	return firstDir(dirs)
+}
+
+// StateDirectory returns this process's STATE_DIRECTORY, for callers without a configuration; "" without one.
+func StateDirectory() string { return firstDir(os.Getenv("STATE_DIRECTORY")) }
+
+// firstDir returns the first of the directories that systemd has joined with colons.
+func firstDir(dirs string) string {
 	dir, _, _ := strings.Cut(dirs, ":")
 	return dir
 }

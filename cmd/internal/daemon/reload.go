@@ -6,16 +6,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/wait"
 )
 
 // reloadMark exists while Reload waits. The daemon removes it after a success, and renames it otherwise.
 func reloadMark() (waiting, failed string) {
-	dir, _, _ := strings.Cut(cmp.Or(os.Getenv("STATE_DIRECTORY"), "/var/lib/steward"), ":")
+	dir := cmp.Or(config.StateDirectory(), "/var/lib/steward")
 	return filepath.Join(dir, "reload"), filepath.Join(dir, "reload.failed")
 }
 

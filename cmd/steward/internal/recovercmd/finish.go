@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
@@ -66,10 +65,9 @@ func (r *run) askCodeEarly(ctx context.Context, c incident.Choice) error {
 	}
 	text, err := r.person.ask(ctx, term.AskSecret,
 		`Join code of steward setup ("lost" replaces it; Enter skips; input is hidden):`)
-	r.hasAskedCode, r.isCodeLost = true, text == "lost"
-	if _, typo := provision.ParseCode(text); typo == nil {
-		r.secrets.joinCode = text
-	} else if text != "" && !r.isCodeLost {
+	isLost, typo := r.takeJoinCode(text)
+	r.hasAskedCode, r.isCodeLost = true, isLost
+	if typo != nil && text != "" {
 		r.Note("%v; you will be asked again at the end", typo)
 	}
 	return err

@@ -262,16 +262,24 @@ func (r *run) askJoinCode(ctx context.Context) (isLost bool, err error) {
 	const prompt = `Join code of steward setup, or another master's new one ("lost" replaces it; input is hidden):`
 	for range command.CodeTries {
 		var text string
-		text, err = r.person.ask(ctx, term.AskSecret, prompt)
-		if err != nil || text == "lost" {
-			return err == nil, err
+		if text, err = r.person.ask(ctx, term.AskSecret, prompt); err != nil {
+			return false, err
 		}
-		_, err = provision.ParseCode(text)
-		if err == nil {
-			r.secrets.joinCode = text
-			return false, nil
+		if isLost, err = r.takeJoinCode(text); err == nil {
+			return isLost, nil
 		}
 		r.Note("%v", err)
+	}
+	return false, err
+}
+
+// takeJoinCode keeps the answer to a question for the join code. An error describes a typo.
+func (r *run) takeJoinCode(text string) (isLost bool, err error) {
+	if text == "lost" {
+		return true, nil
+	}
+	if _, err = provision.ParseCode(text); err == nil {
+		r.secrets.joinCode = text
 	}
 	return false, err
 }

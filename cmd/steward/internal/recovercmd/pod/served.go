@@ -1,18 +1,17 @@
 package pod
 
 import (
-	"os"
 	"path/filepath"
-	"strings"
 
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/host/disk"
 )
 
 // servedFile returns the file that notes a start of etcd in this pod; "" if there is no place for the file.
 // The state directory outlives a container, and ends with the pod. The volume outlives both.
 func (e *etcd) servedFile() string {
-	dir, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
+	dir := config.StateDirectory()
 	if dir == "" {
 		return ""
 	}
