@@ -8,7 +8,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// This file has all that `steward recover --ssh` needs to work with release 0.6.0, in both directions.
+// This file translates facts and choices between release 0.6.0 and later ones, for `steward recover --ssh`.
 
 // FromOlder completes the facts that a master of release 0.6.0 has sent. That release sends a problem with
 // the store, and takes every other failure for an absence.
