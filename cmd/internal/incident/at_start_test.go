@@ -111,3 +111,17 @@ func TestAnswersInPod(t *testing.T) {
 		}
 	}
 }
+
+// TestAlarmsInPod: a member's pod has no rights to write a backup, so the hint names the pod of stewardd.
+func TestAlarmsInPod(t *testing.T) {
+	up := replica{cluster: 1, isUp: true}
+	for alarm, command := range map[string]string{"NOSPACE": "steward nospace", "CORRUPT": "steward alarm disarm"} {
+		d := firstCluster(up, up, up)
+		p := d.look(2, blindness{})
+		p.Sides[0].Alarms = []string{alarm}
+		got := InPod(p, Wishes{})
+		if got.Action != Refuse || got.Next.String() != "in the pod of stewardd: "+command {
+			t.Errorf("%s: %s: %s Next: %s", alarm, got.Action, got.Found, got.Next)
+		}
+	}
+}
