@@ -73,7 +73,7 @@ func TestJourneyEmptyTLSMember(t *testing.T) {
 			}
 			if way == "plan" {
 				placeCAKey(f, f.c.Members[0])
-				keys, answers = backupKeys, nil
+				keys, answers = backupKeys, []string{"Age secret key", ""} // without the identity, the kit is no use
 			}
 			m3.Wipe(t)
 			m3.InstallDebianEtcd(t)

@@ -172,7 +172,7 @@ func claimShown(c *usedClaim) {
 	applyType(c.rig, 3, fmt.Sprintf("steward kube diff live %d -n shown", c.before)).has(fate)
 	applyAt(c.rig, 4, c.before, "pvc/data -n shown --yes").has(fate, "nothing was changed")
 	c.undo(3, "--cancel-deletion --yes --dry-run").has(fate).has("a real run retains the volume")
-	applyAt(c.rig, 3, during+1e6, "pvc/data -n shown --cancel-deletion --yes").
+	applyAt(c.rig, 4, during+1e6, "pvc/data -n shown --cancel-deletion --yes").
 		has(`no volume was retained.* patch persistentvolumes?[ /]VOLUME .*"Retain"`)
 	applyWants(c.rig, c.volume, policyField, "Delete")
 	for _, how := range []string{"--dry-run", "--yes"} {

@@ -66,7 +66,7 @@ func newOrdeal(t *testing.T, version string, flavours []machines.Flavour) *ordea
 	w.cluster = c
 	w.configureSteward()
 	w.net.Machines[0].Install(t, lab.Tool(t, "age-keygen"), "/usr/local/bin/age-keygen")
-	w.net.Machines[0].Script(t, `cd /root; age-keygen -o key.txt
+	w.net.Machines[0].Script(t, `cd /root; age-keygen -o key.txt; ln -s key.txt new-key.txt
 for ca in etcd-ca new-ca; do steward tls init $ca --recipient "$(age-keygen -y key.txt)"; done`)
 	c.WaitHealthy(t)
 	w.issueClients()
