@@ -22,15 +22,17 @@ const barsDelay = time.Second
 // Bars draws one progress bar for each stage of some work, from the first Update until Close. Work that ends
 // at once leaves no lines. A nil Bars draws nothing.
 type Bars struct {
-	out    io.Writer
-	delay  time.Duration
-	timer  *time.Timer // begins the drawing
-	mu     sync.Mutex
-	w      progress.Writer // nil while nothing is drawn
-	stages map[string]*progress.Tracker
-	step   *progress.Tracker
-	done   chan struct{}
-	inLine atomic.Bool // the cursor is within a line of output, which a bar would overwrite
+	out        io.Writer
+	delay      time.Duration
+	timer      *time.Timer // begins the drawing
+	mu         sync.Mutex
+	w          progress.Writer // nil while nothing is drawn
+	stages     map[string]*progress.Tracker
+	step       *progress.Tracker
+	rounds     int  // finished rounds of Step
+	hasCounted bool // in the current round
+	done       chan struct{}
+	inLine     atomic.Bool // the cursor is within a line of output, which a bar would overwrite
 }
 
 // NewBars returns bars for w; nil unless that is a terminal. Close must be called before anything else is
@@ -97,6 +99,13 @@ func (b *Bars) Step(name string, done, total int) {
 	defer b.mu.Unlock()
 	if b.w == nil {
 		b.begin()
+	}
+	if done == 0 && b.hasCounted {
+		b.rounds++
+	}
+	b.hasCounted = done > 0
+	if b.rounds > 0 { // without a number, a bar that begins again looks like an endless loop
+		name += " " + Count(int64(b.rounds+1))
 	}
 	if b.step == nil || b.step.Message != name || done == 0 {
 		b.endStep()

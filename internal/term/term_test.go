@@ -169,6 +169,19 @@ func TestBars(t *testing.T) {
 	}
 }
 
+func TestRepeatedStepsAreNumbered(t *testing.T) {
+	b := &Bars{out: &lockedBuffer{}, delay: time.Hour}
+	defer b.Close(true)
+	for i, x := range []struct {
+		done int
+		want string
+	}{{0, "search"}, {0, "search"}, {5, "search"}, {0, "search 2"}, {9, "search 2"}, {0, "search 3"}} {
+		if b.Step("search", x.done, 9); b.step.Message != x.want {
+			t.Errorf("call %d: got %q, want %q", i, b.step.Message, x.want)
+		}
+	}
+}
+
 func TestShortened(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", "12345678": "12345678", "123456789": "123…6789", "バックアップ.db": "バッ….db",
