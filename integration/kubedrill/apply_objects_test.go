@@ -158,6 +158,7 @@ func applyTerminal(t *testing.T, r *rig) {
 	s.reply("y")
 	s.ends(true, "1 of 1 object converged")
 	applyWants(r, note, "data.a", "old", "data.b", "")
+	applyOnTerminal(r, before, "cm/note").ends(true, "convergence was not checked")
 
 	// An object that needed no write at the time of the question is compared again at the end.
 	r.Create(t, applyDefault+"/configmaps", "metadata: {name: second}")

@@ -220,6 +220,9 @@ func (r *applyRun) proceed(ctx context.Context) error {
 			return obstacles
 		case len(r.With(apply.Created, apply.Changed)) == 0:
 			r.Next = ""
+			if !c.Flags.DryRun && len(r.With(apply.Unchanged)) > 0 { // as after an interrupted run
+				c.Note("convergence was not checked; to check it: %s", r.commandLine())
+			}
 			return cmp.Or(obstacles, r.reportMissing(apply.Awaited, apply.Missing))
 		case c.Flags.DryRun || !c.Interactive():
 			r.Next = r.commandLine().String()
