@@ -280,6 +280,7 @@ func (s *signers) change(ctx context.Context, replaceList bool,
 	s.Note("%s", done)
 	known := func(line string) bool { return strings.HasSuffix(line, key.Key().String()) }
 	if !slices.ContainsFunc(s.Config.Trust.Operators, known) {
+		s.Note("the list is signed with your operator key; keep %s, away from the masters", path)
 		s.Note("other machines accept this list once the section trust of their %s has:", config.DefaultPath)
 		s.Note("  operators: [%q]", trust.Pin{Host: operatorName(), Key: key.Key()})
 		s.Note("then save the recovery card again, since the old one ignores the list")
