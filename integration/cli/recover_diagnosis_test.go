@@ -112,6 +112,9 @@ func TestRecoverKubeadmControlPlane(t *testing.T) {
 	}
 	wantShell(t, m, 3, "kube-apiserver keeps crashing", "steward health")
 	wantShell(t, m, 3, "(?m)^control-plane: kube-apiserver keeps crashing", "steward doctor")
+	edit("kube-apiserver", `s|kube-apiserver:v|&0.|`)
+	m.Script(t, "until journalctl -u kubelet | grep -q ImagePullBackOff; do sleep 0.5; done")
+	wantShell(t, m, 3, "(?s)the kubelet does not start kube-apiserver.*Image", whole)
 	edit("kube-apiserver", "")
 	wantShell(t, m, 0, "The cluster is whole", whole)
 	wantShell(t, m, 0, "^ok$", adminKubectl+"get --raw /readyz")

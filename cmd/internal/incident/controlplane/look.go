@@ -259,7 +259,7 @@ func (l *looker) explain(ctx context.Context, w *host.Workload, s sighting) *inc
 		cause.Text, cause.Output = w.Program+" keeps crashing", s.crash.reason
 		cause.File = fileAtFault(m, w, s.crash.reason)
 		cause.Remedy = []string{
-			"correct what the error names; a file that a flag names must be in a volume of the pod",
+			remedyOfCrash(w, s.crash.reason),
 			hint.F("for more: {tail -n 50 %s}", logs[len(logs)-1]).String(),
 			hint.F("unless you have changed the manifest, end the kubelet's pause: {systemctl restart %s}", kubelet).String(),
 		}
@@ -271,12 +271,24 @@ func (l *looker) explain(ctx context.Context, w *host.Workload, s sighting) *inc
 		}
 	case !m.KubeletRuns():
 		cause.Text, cause.File = "the kubelet is not running, so nothing starts "+w.Program, ""
-		cause.Output = diagnosis.LastError(ctx, m, kubelet, "")
+		cause.Output = diagnosis.LastError(ctx, m, kubelet)
 		cause.Remedy = []string{hint.F("{systemctl enable --now %s}", kubelet).String()}
 	default:
 		cause.Text = "the kubelet does not start " + w.Program
-		cause.Output = diagnosis.LastError(ctx, m, kubelet, w.Name)
+		// The kubelet's other errors about the pod only say that no API server answers.
+		cause.Output = cmp.Or(diagnosis.LastError(ctx, m, kubelet, w.Name, "Error syncing pod"),
+			diagnosis.LastError(ctx, m, kubelet, w.Name))
 		cause.Remedy = []string{hint.F("read its log: {journalctl -u %s -n 50 --no-pager}", kubelet).String()}
 	}
 	return cause
+}
+
+// remedyOfCrash names etcd's address after a timeout, because the API server's error does not mention etcd.
+func remedyOfCrash(w *host.Workload, reason string) string {
+	servers := w.Settings["etcd-servers"].Value
+	if servers != "" && strings.Contains(reason, "context deadline exceeded") {
+		return term.Clean("check that --etcd-servers=" + servers + " names running members, and that the " +
+			"files of --etcd-cafile and --etcd-certfile fit those members")
+	}
+	return "correct what the error names; a file that a flag names must be in a volume of the pod"
 }

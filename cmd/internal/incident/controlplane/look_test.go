@@ -64,3 +64,28 @@ spec:
 		}
 	}
 }
+
+// TestEtcdNotReached: the API server's last words name neither etcd nor the address that was tried.
+func TestEtcdNotReached(t *testing.T) {
+	t.Parallel()
+	const pod = `metadata: {name: kube-apiserver, namespace: kube-system}
+spec:
+  containers: [{name: kube-apiserver, command: [kube-apiserver, "--etcd-servers=https://10.0.0.9:2379"]}]
+`
+	for words, blamesEtcd := range map[string]bool{
+		"F0103 10:00:00.1 1 instance.go:2] Error creating leases: error creating storage factory: " +
+			"context deadline exceeded": true,
+		`E0103 10:00:00.1 1 run.go:74] "command failed" err="context deadline exceeded"`: true,
+		"Error: unknown flag: --typo": false,
+	} {
+		at := time.Now().Add(time.Minute).UTC().Format(time.RFC3339Nano)
+		m := machineWith(t, map[string]string{
+			manifests + "kube-apiserver.yaml":                                    pod,
+			"var/log/pods/kube-system_kube-apiserver-m1_0f/kube-apiserver/2.log": at + " stderr F " + words + "\n",
+		})
+		got := KeepsCrashing(t.Context(), m, podOf(m, apiServer), time.Now())
+		if got == nil || strings.Contains(got.Remedy[0], "--etcd-servers=https://10.0.0.9:2379") != blamesEtcd {
+			t.Errorf("%s: got %+v", words, got)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"time"
 
 	"etcd-steward/internal/fail"
@@ -34,10 +35,11 @@ func readUnit(ctx context.Context, m *host.Machine, unit string, within time.Dur
 	_ = logs.Since(ctx, m, &host.Workload{Kind: host.Unit, Unit: unit}, time.Now().Add(-within), visit)
 }
 
-// LastError returns the last recent error of a unit that has a text; "" if there is none.
-func LastError(ctx context.Context, m *host.Machine, unit, text string) (last string) {
+// LastError returns the last recent error of a unit that has all the texts; "" if there is none.
+func LastError(ctx context.Context, m *host.Machine, unit string, texts ...string) (last string) {
 	readUnit(ctx, m, unit, errorAge, func(line []byte) {
-		if bytes.Contains(line, []byte(text)) && errorLine.Match(line) {
+		isLacking := func(text string) bool { return !bytes.Contains(line, []byte(text)) }
+		if !slices.ContainsFunc(texts, isLacking) && errorLine.Match(line) {
 			last = string(line[:min(len(line), errorMax)])
 		}
 	})
@@ -82,7 +84,7 @@ func kubeletFailure(ctx context.Context, c *setup.Control, since time.Time) *set
 	if exits < 2 && st.Active != "failed" {
 		return nil
 	}
-	reason := cmp.Or(LastError(ctx, c.Machine, unit, ""), st.Result)
+	reason := cmp.Or(LastError(ctx, c.Machine, unit), st.Result)
 	return &setup.Failure{
 		At: st.Started, Final: true,
 		Err: fail.Hint(fmt.Errorf("the kubelet keeps failing: %s", reason), hint.F("{journalctl -u %s -n 50}", unit)),

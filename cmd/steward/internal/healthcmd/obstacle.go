@@ -93,7 +93,7 @@ func stoppedService(ctx context.Context, m *host.Machine, what, unit string) *he
 	// A service that runs logs errors too. They are a cause only if it has failed.
 	st, err := setup.NewControl(m).Services.State(ctx, unit)
 	if err != nil || st.Active != "inactive" {
-		o.LastError = diagnosis.LastError(ctx, m, unit, "")
+		o.LastError = diagnosis.LastError(ctx, m, unit)
 	}
 	if o.LastError != "" {
 		o.Next = hint.F("fix the cause of that error; %s", o.Next)
@@ -165,7 +165,7 @@ func diagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (
 		down.Next = []string{hint.F("if it is still a member: {systemctl start %s}; {systemctl status %[1]s}", e.Unit).String()}
 	default:
 		down.Cause = "the kubelet has not started its pod, and its log shows no reason"
-		down.Example = diagnosis.LastError(ctx, m, "kubelet.service", "")
+		down.Example = diagnosis.LastError(ctx, m, "kubelet.service")
 		down.Next = []string{hint.F("{journalctl -u kubelet -n 50}").String()}
 	}
 	log.Found = append([]doctor.Found{down}, log.Found...)
