@@ -52,18 +52,26 @@ func (a Agreement) Role(m Member) string {
 	return "follower"
 }
 
-// Answering returns one answer of each member that answers: that of its first endpoint.
+// Answering returns one answer of each member that answers: that of its first endpoint. Unless that endpoint
+// was given, one with TLS goes before one without: `tls enable` waits for stewardd to leave plaintext.
 func (v *View) Answering() (all []*Answer) {
-	seen := map[[2]uint64]bool{}
+	places := map[[2]uint64]int{}
 	for i := range v.Answers {
 		a := &v.Answers[i]
-		if id := [2]uint64{a.ClusterID, a.MemberID}; a.Err == nil && !seen[id] {
-			seen[id] = true
+		id := [2]uint64{a.ClusterID, a.MemberID}
+		switch place, seen := places[id]; {
+		case a.Err != nil:
+		case !seen:
+			places[id] = len(all)
 			all = append(all, a)
+		case !all[place].Given && !all[place].usesTLS() && a.usesTLS():
+			all[place] = a
 		}
 	}
 	return all
 }
+
+func (a *Answer) usesTLS() bool { return strings.HasPrefix(a.Endpoint, "https://") }
 
 // ByID returns the answer of a member, or nil if it did not answer. If two clusters have a member with this
 // ID, it is the agreed cluster's.

@@ -197,3 +197,19 @@ func TestStrayAtMember(t *testing.T) {
 		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
 	}
 }
+
+// TestAnsweringPrefersTLS: stewardd remembers plaintext URLs, which still answer while TLS is being enabled.
+func TestAnsweringPrefersTLS(t *testing.T) {
+	const plain, secure = "http://m3:2379", "https://m3:2379"
+	for isGiven, want := range map[bool]string{false: secure, true: plain} {
+		v := &View{Answers: []Answer{
+			{Endpoint: plain, MemberID: 3, Given: isGiven},
+			{Endpoint: "https://m1:2379", MemberID: 1},
+			{Endpoint: secure, MemberID: 3},
+			{Endpoint: "https://10.0.0.3:2379", MemberID: 3},
+		}}
+		if got := v.Answering(); len(got) != 2 || got[0].Endpoint != want {
+			t.Errorf("given: %v: got %+v first of %d, want %s", isGiven, got[0].Endpoint, len(got), want)
+		}
+	}
+}
