@@ -120,7 +120,8 @@ func TestRecoverKubeadmControlPlane(t *testing.T) {
 	wantShell(t, m, 0, "^ok$", adminKubectl+"get --raw /readyz")
 
 	edit("etcd", `s|^    resources:$|&\n      limits: {memory: 12Mi}|; s|memory: 100Mi|memory: 10Mi|`)
-	m.Script(t, "until ls /var/log/pods/*etcd*/etcd/2.log; do sleep 0.5; done")
+	// etcd can answer between its start and the next kill, but not during the kubelet's pause.
+	m.Script(t, "until journalctl -u kubelet | grep -q 'back-off 40s.* container=etcd'; do sleep 0.5; done")
 	wantDiagnosis(t, m, "out of memory", [3]int{1, 3, 4})
 	edit("etcd", "")
 	wantShell(t, m, 0, "The cluster is whole", whole)
