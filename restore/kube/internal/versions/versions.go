@@ -65,8 +65,8 @@ var families = map[string][]family{
 	},
 }
 
-// HasLateStatus reports whether a type got its status after a supported release of Kubernetes. The Go type then
-// prints a status that the older objects lack.
+// HasLateStatus reports whether a type got its status after a supported release of Kubernetes. The Go type
+// then prints a status that the older objects lack.
 func HasLateStatus(group, resource string) bool {
 	return group == "storage.k8s.io" && resource == "csinodes" // since 1.37
 }
