@@ -121,7 +121,7 @@ func TestRecoverKubeadmControlPlane(t *testing.T) {
 
 	edit("etcd", `s|^    resources:$|&\n      limits: {memory: 12Mi}|; s|memory: 100Mi|memory: 10Mi|`)
 	// etcd can answer between its start and the next kill, but not during the kubelet's pause.
-	m.Script(t, "until journalctl -u kubelet | grep -q 'back-off 40s.* container=etcd'; do sleep 0.5; done")
+	m.Script(t, "until journalctl -u kubelet | grep -Eq 'back-off (40s|.m).*=etcd '; do sleep 0.5; done")
 	wantDiagnosis(t, m, "out of memory", [3]int{1, 3, 4})
 	edit("etcd", "")
 	wantShell(t, m, 0, "The cluster is whole", whole)
