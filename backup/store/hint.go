@@ -103,7 +103,7 @@ var hints = map[hintID]string{
 	hintRedirect:     "if that is the store, set s3.endpoint (--s3-endpoint) to its URL",
 	hintAWSSettings:  "unset the AWS_* variable that causes this, or correct AWS's configuration file: env | grep -o '^AWS_[A-Z0-9_]*'",
 	hintKMS:          "enable the KMS key, and allow kms:Decrypt and kms:GenerateDataKey on it (docs/reference/security.md); see s3.sse and s3.kms_key: {steward config show}",
-	hintNoKeys:       "set s3.access_key_id_file and s3.secret_access_key_file for this store, or put its keys into /etc/steward/credentials: s3-access-key-id and s3-secret-access-key for the first store, copy-access-key-id and copy-secret-access-key for a copy",
+	hintNoKeys:       "set s3.access_key_id_file and s3.secret_access_key_file for this store, or put its keys into /etc/steward/credentials, as s3-access-key-id and s3-secret-access-key for the first store, or as copy-access-key-id and copy-secret-access-key for a copy",
 	hintNoDirectory:  "mount its disk, or create it: {mkdir -p -m 0700 %s}",
 	hintNotDirectory: "correct the store's path; see which path applies: {steward config show}",
 	hintOwner:        "run this as root, or as the owner of the directory (on NFS, root needs no_root_squash): {namei -l %s}",
