@@ -220,7 +220,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 			return obstacles
 		case len(r.With(apply.Created, apply.Changed)) == 0:
 			r.Next = ""
-			if !c.Flags.DryRun && len(r.With(apply.Unchanged)) > 0 { // as after an interrupted run
+			if c.Interactive() && !c.Flags.DryRun && len(r.With(apply.Unchanged)) > 0 { // as after Ctrl-C
 				c.Note("convergence was not checked; to check it: %s", r.commandLine())
 			}
 			return cmp.Or(obstacles, r.reportMissing(apply.Awaited, apply.Missing))
