@@ -112,7 +112,7 @@ func TestAnswersInPod(t *testing.T) {
 	}
 }
 
-// TestAlarmsInPod: a member's pod has no rights to write a backup, so the hint names the pod of stewardd.
+// TestAlarmsInPod: in a member's pod, `steward recover` clears no alarm, and names the pod of stewardd.
 func TestAlarmsInPod(t *testing.T) {
 	up := replica{cluster: 1, isUp: true}
 	for alarm, command := range map[string]string{"NOSPACE": "steward nospace", "CORRUPT": "steward alarm disarm"} {
