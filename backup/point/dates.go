@@ -19,12 +19,13 @@ var ErrNotYet = errors.New("a recorder can take a minute to confirm that nothing
 
 // explainRecent adds ErrNotYet if the time follows everything known, and a recorder seems to be at work.
 func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
-	follows := func(m cover.Mark) bool { return !m.Time.Before(l.point.Time) }
+	follows := func(m cover.Mark) bool { return m.WasNewest() && !m.Time.Before(l.point.Time) }
 	atWork := func(m marks.Recorded) bool {
 		return m.Ended == "" && l.Now.Sub(lastSeen(m, known)) < lineage.Grace &&
 			(l.point.Timeline == m.Timeline || l.point.Timeline == object.Timeline{})
 	}
-	if slices.ContainsFunc(known, follows) || !slices.ContainsFunc(l.recorded, atWork) {
+	_, isUndated := errors.AsType[*cover.UndatedError](refusal)
+	if isUndated || slices.ContainsFunc(known, follows) || !slices.ContainsFunc(l.recorded, atWork) {
 		return refusal
 	}
 	return fail.Refused(fmt.Errorf("%w; %w", refusal, ErrNotYet),

@@ -79,7 +79,7 @@ func endFolds(p cover.Plan, segs []object.Segment) func(object.Segment) bool {
 func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 	for {
 		near := map[*object.Fold]bool{}
-		segs := l.preferred()
+		segs := l.wellDated()
 		for _, s := range segs { // either end of a fold can be near
 			if s.Fold != nil {
 				s.ID = s.Fold.FirstID

@@ -30,6 +30,9 @@ type Point struct {
 	Revision object.Revision
 	// Time stands for the last revision at or before it.
 	Time time.Time
+	// OrEarlier accepts the last revision that is known to precede Time, where the changes around it have no
+	// date. It is for a time that no person has asked for, such as the start of a search.
+	OrEarlier bool
 	// Timeline is needed only if Revision or Time exists on several. By default, it is the only one that has
 	// the revision, or else the newest that no break in history precedes.
 	Timeline object.Timeline

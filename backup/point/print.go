@@ -38,7 +38,7 @@ func (r Resolved) String() string {
 // Doubt returns what is uncertain about a resolved time; "" if it is exact.
 func (r Resolved) Doubt() string {
 	m := r.Moment
-	if m == nil || m.Exact || m.Next == nil || m.Next.Revision == m.Revision+1 {
+	if m == nil || m.Exact || m.Next == nil || m.Next.Revision <= m.Revision+1 {
 		return ""
 	}
 	return fmt.Sprintf(

@@ -2,6 +2,7 @@ package point
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -15,6 +16,11 @@ import (
 
 // byTime resolves a time to the last revision at or before it.
 func (l *locator) byTime(ctx context.Context) (*Located, error) {
+	if len(l.wellDated()) < len(l.preferred()) { // a part of a fold may be misdated
+		if err := l.unfold(ctx, fold.Every); err != nil {
+			return nil, err
+		}
+	}
 	if err := l.unfoldNear(ctx, l.point.Time); err != nil {
 		return nil, err
 	}
@@ -27,6 +33,10 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 		marks = append(marks, more...)
 	}
 	m, err := cover.Resolve(l.windows, marks, l.point.Timeline, l.point.Time, l.Now)
+	if e, ok := errors.AsType[*cover.UndatedError](err); ok && l.point.OrEarlier && !e.Gap {
+		l.notes = append(l.notes, fmt.Sprintf("%v, and the first is used", e))
+		return l.cover(ctx, e.Timeline, e.Before)
+	}
 	if err != nil && l.lost != nil {
 		return nil, l.lost
 	}
@@ -42,26 +52,37 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 }
 
 // nameMarks returns the times that are known from manifests, recorders' marks and names of segments. A
-// segment's last revision was the newest one that its recorder had seen when it closed the segment. The name
-// has that time in milliseconds, rounded down.
+// segment's name has the time at which it was closed in milliseconds, rounded down.
 func (l *locator) nameMarks() []cover.Mark {
 	var marks []cover.Mark
-	add := func(t object.Timeline, rev object.Revision, at time.Time) {
-		marks = append(marks, cover.Mark{Timeline: t, Revision: rev, Time: at})
+	add := func(kind cover.MarkKind, t object.Timeline, rev object.Revision, at time.Time) {
+		marks = append(marks, cover.Mark{Timeline: t, Revision: rev, Time: at, Kind: kind})
 	}
-	for _, m := range l.manifests {
-		add(m.Timeline, m.Database.Revision, seenAt(m))
+	for _, s := range l.snaps {
+		kind, at := cover.Sampled, seenAt(l.manifests[s.ID])
+		if at.Sub(s.Time()) > cover.Precision { // its stream was long, or its clock ahead of the store's
+			kind = cover.Streamed
+		}
+		add(kind, s.Timeline, s.Revision, at)
 	}
-	for _, s := range l.catalog.Segments {
-		add(s.Timeline, s.Last, s.ID.Time().Add(time.Millisecond))
+	var line object.Timeline
+	for _, s := range l.wellDated() {
+		closed := s.ID.Time().Add(time.Millisecond)
+		if s.Timeline != line { // here the log begins
+			line = s.Timeline
+			add(cover.Closed, line, s.First-1, closed)
+		}
+		add(cover.Closed, line, s.Last, closed)
 	}
 	for _, rec := range l.recorded {
 		if !rec.Time.IsZero() {
-			add(rec.Timeline, rec.Through, rec.Time)
+			add(cover.Sampled, rec.Timeline, rec.Through, rec.Time)
 		}
 	}
 	return marks
 }
+
+func (l *locator) wellDated() []object.Segment { return cover.WellDated(l.preferred(), l.point.Time) }
 
 // outsideBy is longer than a segment stays open: an earlier time is refused without a download.
 const outsideBy = time.Hour
@@ -73,28 +94,26 @@ func (l *locator) outside(marks []cover.Mark) bool {
 		l.point.Time.Before(slices.MinFunc(marks, byTime).Time.Add(-outsideBy))
 }
 
+// nearMax bounds the segments on either side of a time that are read to find the end of a catch-up.
+const nearMax = 16 * cover.NearDefault
+
 // segmentMarks reads the time marks of the segments near the time. If some are unreadable, it tries again
-// without them.
+// without them. It reads more if the recorder was behind, and so has marked the time in a later segment.
 func (l *locator) segmentMarks(ctx context.Context) ([]cover.Mark, error) {
 	for near := cover.NearDefault; ; near *= 4 {
-		segs := cover.Near(l.preferred(), l.point.Time, near)
-		if err := requireIdentity(segs, l.Identities); err != nil {
+		dated := l.wellDated()
+		segs := cover.Near(dated, l.point.Time, near)
+		all, bad, err := l.readMarks(ctx, segs)
+		if err != nil {
 			return nil, err
 		}
-		var all []cover.Mark
-		bad := map[string]error{}
-		for _, s := range segs {
-			marks, err := rebuild.Marks(ctx, rebuild.FromRepo(l.repo, []object.Segment{s}, l.Identities))
-			if _, about := damage.Of(ctx, err); about {
-				bad[s.Key] = err
-				continue
-			}
-			if err != nil {
-				return nil, WantingSegment(ctx, err)
-			}
-			all = append(all, marks...)
+		isBehind := func(s object.Segment) bool {
+			return s.ID.Time().After(l.point.Time) && !hasKey(segs, s.Key) &&
+				!slices.ContainsFunc(all, func(m cover.Mark) bool {
+					return m.Timeline == s.Timeline && m.Time.After(l.point.Time)
+				})
 		}
-		if len(bad) == 0 {
+		if len(bad) == 0 && (near >= nearMax || !slices.ContainsFunc(lastOfEach(dated), isBehind)) {
 			return all, nil
 		}
 		if err := l.unfold(ctx, fold.Every); err != nil { // the search widens
@@ -114,6 +133,38 @@ func (l *locator) segmentMarks(ctx context.Context) ([]cover.Mark, error) {
 			}
 		}
 	}
+}
+
+// lastOfEach returns the last of some sorted segments on each timeline.
+func lastOfEach(segs []object.Segment) []object.Segment {
+	segs = slices.Clone(segs)
+	slices.Reverse(segs)
+	return slices.CompactFunc(segs, func(a, b object.Segment) bool { return a.Timeline == b.Timeline })
+}
+
+// readMarks returns the time marks of sorted segments, and the problems of the unreadable ones. Where two
+// overlap, the second recorder has read those revisions late.
+func (l *locator) readMarks(ctx context.Context, segs []object.Segment,
+) (all []cover.Mark, bad map[string]error, _ error) {
+	if err := requireIdentity(segs, l.Identities); err != nil {
+		return nil, nil, err
+	}
+	bad = map[string]error{}
+	read := map[object.Timeline]object.Revision{}
+	for _, s := range segs {
+		marks, err := rebuild.Marks(ctx, rebuild.FromRepo(l.repo, []object.Segment{s}, l.Identities))
+		if _, about := damage.Of(ctx, err); about {
+			bad[s.Key] = err
+			continue
+		}
+		if err != nil {
+			return nil, nil, WantingSegment(ctx, err)
+		}
+		isLate := func(m cover.Mark) bool { return m.Kind == cover.Noted && m.Revision < read[s.Timeline] }
+		all = append(all, slices.DeleteFunc(marks, isLate)...)
+		read[s.Timeline] = max(read[s.Timeline], s.Last)
+	}
+	return all, bad, nil
 }
 
 // preferred returns, for the timelines in question, the segments that the store received first; see

@@ -19,13 +19,9 @@ type Time struct {
 	After, By time.Time
 }
 
-// liveWithin is how far apart the two times of a change are at most while a recorder is connected: it asks an
-// idle member for its revision every five seconds.
-const liveWithin = 6 * time.Second
-
 // Close reports whether By is the time of the change itself, and not only a bound.
 func (t Time) Close() bool {
-	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= liveWithin
+	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= cover.NotedWithin
 }
 
 // addMark adds a time mark to the time of revision r.
@@ -54,9 +50,11 @@ func newestProofs(all []changes.Proof) []changes.Proof {
 const marksMax = 1 << 20
 
 // Marks reads the time marks of segments, for cover.Resolve. The segments need not be contiguous, nor of one
-// timeline. It reads each to its end, which alone shows that it is undamaged.
+// timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first mark stands
+// twice has only cover.Confirmed ones.
 func Marks(ctx context.Context, segs []Segment) (marks []cover.Mark, err error) {
 	for _, s := range segs {
+		from := len(marks)
 		err := eachRecord(ctx, s, func(r *changes.Record) error {
 			if r.Kind != changes.KindTime {
 				return nil
@@ -72,6 +70,11 @@ func Marks(ctx context.Context, segs []Segment) (marks []cover.Mark, err error) 
 		})
 		if err != nil {
 			return nil, fmt.Errorf("read the time marks of segment %s: %w", s.Key, err)
+		}
+		if own := marks[from:]; len(own) > 1 && own[0] == own[1] {
+			for i := range own {
+				own[i].Kind = cover.Confirmed
+			}
 		}
 	}
 	return marks, nil

@@ -145,7 +145,7 @@ func TestContradictingMarks(t *testing.T) {
 		for range random.IntN(6) {
 			marks = append(marks, mark(1+object.Revision(random.IntN(5)), random.IntN(5)))
 		}
-		got, err := Resolve(ws, append(marks, Mark{other, 1, when}), line, when, when)
+		got, err := Resolve(ws, append(marks, Mark{other, 1, when, Sampled}), line, when, when)
 		last := extreme(marks, func(m Mark) bool { return seconds(m) <= 2 },
 			func(m Mark) int64 { return -10*int64(m.Revision) - seconds(m) })
 		var want Moment
@@ -193,7 +193,7 @@ func refusalBetween(before, after *Mark) string {
 }
 
 func TestAmbiguousText(t *testing.T) {
-	_, err := Resolve(nil, []Mark{{other, 10, epoch}, {line, 20, epoch}}, object.Timeline{}, epoch, epoch)
+	_, err := Resolve(nil, []Mark{{other, 10, epoch, Sampled}, {line, 20, epoch, Sampled}}, object.Timeline{}, epoch, epoch)
 	want := fmt.Sprintf("it was revision 10 of timeline %s, or revision 20 of timeline %s; "+
 		"choose one: --timeline %s ", other, line, line)
 	if !strings.Contains(withHint(err), want) {

@@ -21,21 +21,51 @@ type Mark struct {
 	Timeline object.Timeline `json:"timeline"`
 	Revision object.Revision `json:"revision"`
 	Time     time.Time       `json:"time"`
+	Kind     MarkKind        `json:"-"`
 }
+
+// MarkKind says where a mark is from, and so whether its revision was still the newest at its time.
+type MarkKind uint8
+
+const (
+	// Noted is a time mark that no quorum has confirmed. Its recorder may have been behind.
+	Noted MarkKind = iota
+	// Confirmed is a time mark whose revision was the newest.
+	Confirmed
+	// Closed is the name of a segment. Later revisions may have existed.
+	Closed
+	// Sampled is a snapshot or a recorder's mark, whose revision was the newest.
+	Sampled
+	// Streamed is a snapshot whose revision was the newest at some earlier time.
+	Streamed
+)
+
+func (m Mark) isOfLog() bool { return m.Kind <= Closed }
+
+// WasNewest reports whether no later revision had been written by the mark's time.
+func (m Mark) WasNewest() bool { return m.Kind != Closed && m.Kind != Streamed }
+
+const (
+	// Precision is how far the state that a time resolves to can be from that time, by the recorder's clock.
+	Precision = time.Second
+	// NotedWithin is how far apart a Noted mark and the one before it are at most, unless the recorder was away.
+	NotedWithin = 6 * time.Second
+)
 
 // Moment is a time as a restore point: the last revision at or before it.
 type Moment struct {
 	Mark
 	// Exact means that Revision was still the newest at that time. Otherwise Next is the first revision seen
 	// after it, and changes between the two may lie on either side: marks are 100 ms apart while a cluster is
-	// busy, and further apart while a recorder catches up.
+	// busy, and far apart where there are only snapshots.
 	Exact bool  `json:"exact"`
 	Next  *Mark `json:"next,omitempty"`
 }
 
 // Resolve returns the last revision at or before a time. It refuses (fail.Unsafe) a time before the first
 // mark, after the last, in a gap, or of more than one timeline, and names the nearest restore points. A time
-// after now is a usage error. The zero timeline means whichever was recorded then.
+// after now is a usage error. The zero timeline means whichever was recorded then. Where the change log lacks
+// evidence of the time, the error is an [*UndatedError]. Pass the marks of WellDated segments only.
 func Resolve(ws []Window, marks []Mark, t object.Timeline, at, now time.Time) (Moment, error) {
 	if at.After(now) {
 		return Moment{}, fail.New(fail.Usage, fmt.Errorf("%s is in the future", stamp(at)),
@@ -43,20 +73,33 @@ func Resolve(ws []Window, marks []Mark, t object.Timeline, at, now time.Time) (M
 	}
 	byLine := groupBy(marks, func(m Mark) object.Timeline { return m.Timeline })
 	var found []Moment
+	marks = nil
+	var beyond error // the marks of a timeline end before its revisions do
 	for _, line := range slices.SortedFunc(maps.Keys(byLine), object.CompareTimelines) {
-		if m, ok := resolveOn(byLine[line], at); ok && (t == line || t == object.Timeline{}) {
+		if t != line && t != (object.Timeline{}) {
+			continue
+		}
+		byLine[line] = credible(byLine[line], at)
+		marks = append(marks, byLine[line]...)
+		if m, ok := resolveOn(byLine[line], at); ok {
 			found = append(found, m)
+		} else if w := findWindow(ws, line, m.Revision, m.Revision); w != nil && isLogged(byLine[line], m) {
+			beyond = cmp.Or(undated([]Window{*w}, byLine[line], m, at), beyond)
 		}
 	}
 	switch {
 	case len(found) > 1:
 		return Moment{}, ambiguous(at, found)
 	case len(found) == 0:
-		return Moment{}, outside(ws, marks, t, at)
+		return Moment{}, cmp.Or(beyond, outside(ws, marks, t, at))
 	}
-	m := found[0]
+	m, line := found[0], byLine[found[0].Timeline]
 	w := findWindow(ws, m.Timeline, m.Revision, m.Revision)
-	if w == nil || !m.Exact && m.Next.Revision > w.To+1 {
+	isGap := w != nil && !m.Exact && m.Next.Revision > w.To+1
+	switch {
+	case w != nil && isLogged(line, m) && (isGap || !isDated(line, m, at)):
+		return Moment{}, cmp.Or(undated(ws, line, m, at), outside(ws, marks, m.Timeline, at))
+	case w == nil || isGap:
 		return Moment{}, outside(ws, marks, m.Timeline, at)
 	}
 	return m, nil
@@ -77,7 +120,7 @@ func resolveOn(marks []Mark, at time.Time) (Moment, bool) {
 	for _, k := range marks {
 		switch {
 		case k.Time.Before(at) || k.Revision < m.Revision:
-		case k.Revision == m.Revision:
+		case k.Revision == m.Revision && k.Kind != Closed:
 			m.Exact, m.Next = true, nil
 			return m, true
 		case m.Next == nil || k.Time.Before(m.Next.Time) || k.Time.Equal(m.Next.Time) &&
@@ -124,8 +167,8 @@ func outside(ws []Window, marks []Mark, t object.Timeline, at time.Time) error {
 		return fail.Refused(fmt.Errorf("%s: nothing was recorded", stamp(at)), noneHint)
 	case before == nil:
 		why = "is before the first restore point"
-	case after == nil:
-		why = "is after the last restore point"
+	case after == nil, after.Kind == Closed && after.Timeline == before.Timeline && after.Revision == before.Revision:
+		why, after = "is after the last restore point", nil
 	}
 	var hints []string
 	for _, m := range []*Mark{before, after} {

@@ -12,8 +12,9 @@ import (
 
 func at(seconds int) time.Time { return epoch.Add(time.Duration(seconds) * time.Second) }
 
+// mark is that of a snapshot.
 func mark(r object.Revision, seconds int) Mark {
-	return Mark{Timeline: line, Revision: r, Time: at(seconds)}
+	return Mark{Timeline: line, Revision: r, Time: at(seconds), Kind: Sampled}
 }
 
 // TestResolve: each moment of a history with a pause, a gap and a second timeline.
@@ -28,8 +29,8 @@ func TestResolve(t *testing.T) {
 		mark(100, 0), mark(120, 10), mark(120, 40), mark(140, 50), mark(150, 60),
 		// the last is an overlap that was recorded late
 		mark(200, 100), mark(250, 110), mark(250, 110), mark(300, 120), mark(130, 130),
-		{other, 120, at(200)},
-		{other, 180, at(300)},
+		{other, 120, at(200), Sampled},
+		{other, 180, at(300), Sampled},
 	}
 	now := at(1000)
 	for _, c := range []struct {
@@ -81,7 +82,7 @@ func TestResolve(t *testing.T) {
 // TestAmbiguous: if two timelines were recorded at a time, the user must choose one.
 func TestAmbiguous(t *testing.T) {
 	ws := []Window{{Timeline: line, From: 1, To: 50}, {Timeline: other, From: 1, To: 50}}
-	marks := []Mark{mark(10, 0), mark(20, 100), {other, 5, at(50)}, {other, 9, at(150)}}
+	marks := []Mark{mark(10, 0), mark(20, 100), {other, 5, at(50), Sampled}, {other, 9, at(150), Sampled}}
 	_, err := Resolve(ws, marks, object.Timeline{}, at(70), at(1000))
 	if err == nil || fail.ExitCode(err) != fail.Unsafe ||
 		!strings.Contains(err.Error(),

@@ -83,7 +83,7 @@ func TestRewindLimit(t *testing.T) {
 // TestNearestOfTimelines: a refusal names the timeline that was asked for, or else the one listed first.
 func TestNearestOfTimelines(t *testing.T) {
 	ws := []Window{{Timeline: line, From: 1, To: 9}, {Timeline: other, From: 1, To: 9}}
-	marks := []Mark{mark(5, 0), {other, 5, at(0)}}
+	marks := []Mark{mark(5, 0), {other, 5, at(0), Sampled}}
 	for asked, want := range map[object.Timeline]*Mark{{}: &marks[0], line: &marks[0], other: &marks[1]} {
 		_, err := Resolve(ws, marks, asked, at(1), at(1))
 		if !strings.Contains(withHint(err), "--timeline "+want.Timeline.String()+" --to-revision 5") {

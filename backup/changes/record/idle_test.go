@@ -108,8 +108,19 @@ func (q *quietMember) Watch(s pb.Watch_WatchServer) error {
 	}
 }
 
-// serve returns a function that connects to the member. Everything that it starts ends with the test.
 func (q *quietMember) serve(t *testing.T) func(context.Context) (*member, error) {
+	return serveMember(t, q)
+}
+
+type memberServer interface {
+	pb.KVServer
+	pb.WatchServer
+	pb.LeaseServer
+	pb.AuthServer
+}
+
+// serveMember returns a function that connects to a member. Everything that it starts ends with the test.
+func serveMember(t *testing.T, q memberServer) func(context.Context) (*member, error) {
 	t.Helper()
 	l := bufconn.Listen(1 << 20)
 	s := grpc.NewServer(grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{

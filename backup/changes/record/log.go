@@ -162,7 +162,7 @@ func (l *openLog) sealTail() error {
 	if l.tail.halfway() {
 		l.tail.rollback()
 	}
-	if err := l.tail.markLast(l.o.now()); err != nil {
+	if err := l.tail.markLast(); err != nil {
 		return err
 	}
 	check, err := l.tail.fingerprint()
@@ -220,6 +220,9 @@ func (l *openLog) resumeAt(t object.Timeline, have object.Revision, m *member, r
 	}
 	if c := rec.Check; c > have || have-c > checkMax {
 		l.known.check = fingerprint{}
+	}
+	if rec.Through == have && !rec.Time.IsZero() && rec.Time.Before(l.o.now()) {
+		l.tail.wasNewest(rec.Time) // no segment has the idle time before the last recorder's end
 	}
 	l.notes, l.book.listed = nil, time.Time{} // leases that were only in the notes are listed again
 	l.queue.restart(t, have)

@@ -58,7 +58,8 @@ func (r *Recorder) recordFrom(ctx context.Context, m *member) error {
 	r.o.Log.Log(ctx, level, "recording", "endpoint", m.Endpoint, "version", m.Version, "from", int64(from))
 	var wg sync.WaitGroup
 	for _, ask := range []func(context.Context){
-		s.checkProgress, s.awaitStore, s.recordLeases, s.recordAuth, s.recordProofs, s.recordMembers,
+		s.checkProgress, s.sampleRevisions, s.awaitStore, s.recordLeases, s.recordAuth, s.recordProofs,
+		s.recordMembers,
 	} {
 		wg.Go(func() { ask(ctx) })
 	}
@@ -198,18 +199,6 @@ func (s *session) checkProgress(ctx context.Context) {
 // stallDoublings is how often the patience with a silent member is doubled. A member may need long for the
 // first message of a watch that is behind, and starts over with each new watch.
 const stallDoublings = 4
-
-// dateMax is how much a revision's time may be wrong.
-const dateMax = time.Second
-
-// seenAt returns when a reported revision was the newest. Unless it was known before, it may have been
-// written while the answer was waited for, and others since: after a slow answer, nothing can be said.
-func seenAt(rev, known object.Revision, asked, answered time.Time) (at time.Time, ok bool) {
-	if rev <= known {
-		return asked, true
-	}
-	return answered, answered.Sub(asked) <= dateMax
-}
 
 // compareRevision compares the cluster's newest revision with the recorded one. behind means that the watch
 // has something to send, final that err ends the session; otherwise the member is asked again.

@@ -3,6 +3,8 @@ package record
 import (
 	"testing"
 	"time"
+
+	"etcd-steward/backup/changes/cover"
 )
 
 // TestSeenAt: a revision that may have been written while the member's answer was waited for is not dated
@@ -10,7 +12,7 @@ import (
 // answer: others may have been written since, which such a restore would miss.
 func TestSeenAt(t *testing.T) {
 	asked := time.Now()
-	soon, late := asked.Add(dateMax/2), asked.Add(4*dateMax)
+	soon, late := asked.Add(cover.Precision/2), asked.Add(4*cover.Precision)
 	if at, ok := seenAt(7, 6, asked, soon); !ok || at != soon {
 		t.Errorf("a new revision was seen %v before the answer (%t)", soon.Sub(at), ok)
 	}

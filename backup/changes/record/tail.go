@@ -42,8 +42,6 @@ func newTrouble(what trouble, rev object.Revision, format string, args ...any) e
 }
 
 const (
-	// markEvery is the least time between two time marks while events come.
-	markEvery  = 100 * time.Millisecond
 	leasesMax  = 10000
 	scratchMax = 4 << 20
 	eventHead  = 32 // at least an event's framing and revision key
@@ -77,10 +75,7 @@ type tail struct {
 	sum   hash.Hash
 	seen  fingerprint // of the check's revision, as the watch sends it
 
-	mark     changes.TimeMark // the last in buf, or before it
-	unmarked time.Time        // when have came, as long as no mark says so
-	quiet    time.Time        // when have was last known to be the newest revision
-
+	dates
 	scratch []byte
 }
 
@@ -101,7 +96,7 @@ func (t *tail) rollback() {
 
 // restart moves the end of the log, behind a gap or at the start. What was recorded must have been sealed.
 func (t *tail) restart(have object.Revision) error {
-	t.have, t.unmarked, t.keys = have, time.Time{}, keySpan{}
+	t.have, t.dates, t.keys = have, dates{}, keySpan{}
 	t.count, t.growth, t.inDoubt = uncounted, 0, false
 	t.main, t.open = have, false
 	return t.reset()
@@ -111,6 +106,7 @@ func (t *tail) restart(have object.Revision) error {
 // recorded revisions again.
 func (t *tail) reset() error {
 	t.events, t.partial, t.length, t.last, t.first = 0, 0, 0, 0, 0
+	t.hasMarked = false
 	return t.buf.Reset()
 }
 
@@ -123,7 +119,7 @@ func (t *tail) halfway() bool { return t.partial > 0 }
 // addResponse adds one message of the watch.
 func (t *tail) addResponse(r *watch.Response, now time.Time) error {
 	if r.Progress() {
-		return t.addProgress(r.Revision, now)
+		return t.addProgress(r.Revision)
 	}
 	err := r.Each(func(ev revision.Record, lease int64) error { return t.addEvent(ev, lease, now) })
 	if err != nil || r.Fragment || r.Events == 0 {
@@ -134,12 +130,12 @@ func (t *tail) addResponse(r *watch.Response, now time.Time) error {
 
 // endBatch notes that the last event was the last of its revision.
 func (t *tail) endBatch(now time.Time) error {
-	t.completeRevision()
-	t.open = false
-	if err := t.compareCheck(t.main); err != nil {
-		return err
+	if t.halfway() {
+		t.completeRevision()
+		t.dateByArrival(now)
 	}
-	return t.markTime(now)
+	t.open = false
+	return t.compareCheck(t.main)
 }
 
 func (t *tail) addEvent(ev revision.Record, lease int64, now time.Time) error {
@@ -198,7 +194,7 @@ func (t *tail) beginRevision(rev object.Revision, now time.Time) error {
 	}
 	t.main, t.sub, t.open = rev, 0, true
 	if rev == t.have+1 {
-		return t.markQuiet(now)
+		return t.markBeforeNext(now)
 	}
 	return nil
 }
@@ -219,6 +215,7 @@ func (t *tail) completeRevision() {
 		t.count += t.growth
 	}
 	t.partial, t.growth, t.have = 0, 0, t.main
+	t.dateBySamples()
 }
 
 // compareCheck ends the check once the watch has passed its revision.
@@ -242,7 +239,7 @@ func (t *tail) compareCheck(passed object.Revision) error {
 }
 
 // addProgress notes that everything up to a revision has been sent.
-func (t *tail) addProgress(rev object.Revision, now time.Time) error {
+func (t *tail) addProgress(rev object.Revision) error {
 	if t.halfway() {
 		return fmt.Errorf("the watch reports progress in the middle of revision %d", t.main)
 	}
@@ -253,59 +250,7 @@ func (t *tail) addProgress(rev object.Revision, now time.Time) error {
 		return nil // a member that lags
 	}
 	t.main = t.have
-	t.quiet = now
 	return t.compareCheck(t.have)
-}
-
-// markQuiet marks, before the next revision begins, when the last one came, if its own mark was omitted, and
-// how long it was the newest.
-func (t *tail) markQuiet(now time.Time) error {
-	if !t.unmarked.IsZero() && now.Sub(t.unmarked) >= markEvery {
-		if err := t.putMark(t.unmarked); err != nil {
-			return err
-		}
-	}
-	if t.quiet.IsZero() || t.quiet.Sub(t.mark.Time) < markEvery {
-		return nil
-	}
-	return t.putMark(t.quiet)
-}
-
-// markTime marks when the last whole revision was seen. A clock that was set back marks nothing until it has
-// caught up.
-func (t *tail) markTime(now time.Time) error {
-	if t.empty() {
-		return nil
-	}
-	if now.Sub(t.mark.Time) >= markEvery {
-		return t.putMark(now)
-	}
-	if t.unmarked = now; now.Before(t.mark.Time) {
-		t.unmarked = time.Time{}
-	}
-	return nil
-}
-
-// markLast marks a segment's last revision, however soon it followed the mark before: it may stay the newest
-// for long.
-func (t *tail) markLast(now time.Time) error {
-	if t.mark.Revision == t.have || now.Before(t.mark.Time) {
-		return nil
-	}
-	if !t.unmarked.IsZero() {
-		now = t.unmarked
-	}
-	return t.putMark(now)
-}
-
-func (t *tail) putMark(at time.Time) error {
-	t.mark, t.unmarked = changes.TimeMark{Revision: t.have, Time: at}, time.Time{}
-	mark := changes.Record{Kind: changes.KindTime, Time: t.mark}
-	if _, err := t.buf.Write(mark.Append(nil)); err != nil {
-		return err
-	}
-	t.length = t.buf.Len()
-	return nil
 }
 
 // fingerprint returns that of the last whole revision in buf.

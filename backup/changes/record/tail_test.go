@@ -255,7 +255,7 @@ func TestTailMarks(t *testing.T) {
 		}
 	}
 	for range 2 { // the segment's last revision has the time at which it came, once
-		if err := l.markLast(at(1020)); err != nil {
+		if err := l.markLast(); err != nil {
 			t.Fatal(err)
 		}
 	}
