@@ -21,6 +21,8 @@ type Page struct {
 	Rewrite func(a []any) []any
 	// Whole, if set, returns the commands in a line and its arguments, which are not folded.
 	Whole func(line string, a []any) []string
+	// IsNew, if set, gets each warning of the page, and reports whether the reader has not seen it.
+	IsNew func(warning string) bool
 
 	// Wide shows every column. By default tables fit 80 columns.
 	Wide bool

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -41,6 +40,7 @@ type Call struct {
 	points []typedPoint
 	// footnotes are printed after the answer.
 	footnotes []string
+	warnings  *ledger
 }
 
 // Target names an etcd of this machine, and its cluster. Either may be empty.
@@ -65,16 +65,18 @@ func (c *Call) JSON() bool { return c.Flags.Output == "json" || c.convertsJSON }
 // IsWide reports whether the user has asked for what is routine, too.
 func (c *Call) IsWide() bool { return c.Flags.Output == "wide" }
 
-// Answer writes the result to standard output: v as one JSON document, or a page for people.
+// Answer writes the result to standard output: v as one JSON document, or a page for people. Either comes
+// with the warnings of a plan that was not shown.
 func (c *Call) Answer(v any, page func(*term.Page)) error {
 	if !c.JSON() {
-		return c.PrintTo(c.Stdout, page)
+		return c.PrintTo(c.Stdout, func(p *term.Page) {
+			page(p)
+			c.noteUnshown() // before the page, which ends with the next step
+		})
 	}
+	c.collectWarnings(page)
 	c.Bars.Close(true)
-	enc := json.NewEncoder(term.SafeJSON{Writer: c.Stdout})
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(v)
+	return c.answerJSON(v)
 }
 
 // Print writes a text of the program's own to standard output, whatever -o says.
@@ -87,6 +89,7 @@ func (c *Call) Print(text string) error {
 func (c *Call) PrintTo(w io.Writer, page func(*term.Page)) error {
 	p := c.Page()
 	p.Width = term.Width(w)
+	p.IsNew = func(text string) bool { return c.warnings.add(text, w != io.Discard) }
 	page(p)
 	c.Bars.Close(true)
 	text := p.String()
@@ -102,22 +105,37 @@ func (c *Call) Page() *term.Page {
 	return &term.Page{Wide: c.IsWide(), Rewrite: c.completeValues, Whole: commandsIn}
 }
 
-// Preview shows the planned changes before a person is asked.
-func (c *Call) Preview(page func(*term.Page)) error {
-	if c.JSON() {
+// Preview shows the planned changes before a person is asked. With -o json, the answer gets their warnings.
+func (c *Call) Preview(page func(*term.Page)) error { return c.PreviewIf(true, page) }
+
+// PreviewUnlessYes is Preview for a plan that the answer repeats.
+func (c *Call) PreviewUnlessYes(page func(*term.Page)) error { return c.PreviewIf(!c.Flags.Yes, page) }
+
+// PreviewIf is the only way to skip a plan: its warnings are then part of the answer.
+func (c *Call) PreviewIf(wanted bool, page func(*term.Page)) error {
+	if !wanted || c.JSON() {
+		c.collectWarnings(page)
 		return nil
 	}
 	return c.PrintTo(c.Stderr, page)
 }
 
-// Note writes one line for people.
+// Note writes one line for people. A [term.Warning] is treated as by Warn.
 func (c *Call) Note(format string, a ...any) {
 	if false {
 		_ = fmt.Sprintf(format, a...) // lets go vet check the callers
 	}
+	if w, ok := term.WarningIn(a); ok {
+		c.warn(w.Label, w.Format, w.Values...)
+		return
+	}
 	values := c.completeValues(a)
+	c.printLine(fmt.Sprintf(format, values...), values)
+}
+
+func (c *Call) printLine(line string, values []any) {
 	c.Bars.Close(true)
-	line := term.Clean(locatePages(fmt.Sprintf(format, values...)))
+	line = term.Clean(locatePages(line))
 	_, _ = fmt.Fprintln(c.Stderr, term.Fit(c.Stderr, line, commandsIn(line, values)...))
 }
 
@@ -160,6 +178,7 @@ func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, erro
 		value T
 		err   error
 	}
+	c.noteUnshown() // nobody decides without them
 	c.Bars.Close(true)
 	answers, restore := make(chan answer, 1), term.SaveModes(c.Stdin)
 	// A read from a terminal cannot be interrupted: after Ctrl-C this goroutine ends with the process.

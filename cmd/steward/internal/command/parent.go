@@ -32,6 +32,8 @@ type Parent struct {
 	Opened func(OpenPlan) error
 	// Leave gets the tasks that are left after a restore, to show them last.
 	Leave func(tasks string) error
+	// Warned gets the warnings that a step has shown, for [Call.KeepWarnings].
+	Warned func(shown []string)
 }
 
 // Quota returns the quota of the etcd that would run on data restored here.

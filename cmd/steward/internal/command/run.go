@@ -77,7 +77,9 @@ func (c *Call) Execute(ctx context.Context) (err error) {
 	}
 	err = errors.New("crashed") // what the audit log gets after a panic
 	defer func(started time.Time) { recordRun(ctx, c, started, err) }(time.Now())
-	return c.completeError(c.runInTime(ctx))
+	c.warnings = &ledger{shown: map[string]bool{}}
+	failure := c.completeError(c.runInTime(ctx))
+	return cmp.Or(failure, c.deliverWarnings())
 }
 
 func (c *Call) runInTime(ctx context.Context) (err error) {

@@ -100,7 +100,7 @@ func (s *Session) Cluster() (*config.Cluster, error) {
 // Silent returns a copy without notes, for optional requests.
 func (s *Session) Silent() *Session {
 	c := *s.Call
-	c.Stdout, c.Stderr, c.Bars = io.Discard, io.Discard, nil
+	c.Stdout, c.Stderr, c.Bars, c.warnings = io.Discard, io.Discard, nil, nil
 	return &Session{Call: &c, Config: s.Config}
 }
 
