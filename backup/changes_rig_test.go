@@ -217,11 +217,18 @@ func (r *rig) addSegment(t *testing.T, h changes.Header, events []revision.Recor
 	if err != nil {
 		t.Fatal(err)
 	}
+	mark := func(rev object.Revision, at time.Time) {
+		if err := enc.Add(&changes.Record{Kind: changes.KindTime, Time: changes.TimeMark{Revision: rev, Time: at}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mark(h.First-1, at.Add(-time.Millisecond)) // all events came at once, after an idle time
 	for i := range events {
 		if err := enc.Add(&changes.Record{Kind: changes.KindEvent, Event: events[i]}); err != nil {
 			t.Fatal(err)
 		}
 	}
+	mark(h.Last, at)
 	for _, p := range proofs {
 		if err := enc.Add(&changes.Record{Kind: changes.KindProof, Proof: p}); err != nil {
 			t.Fatal(err)

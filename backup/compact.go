@@ -91,7 +91,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	}
 	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
 		Identities: o.Identities, Now: begun,
-		Whole: true,
+		Whole: true, Users: point.AcceptOlderUsers, // a restore of the result asks
 	})
 	if err != nil {
 		return nil, err
@@ -114,7 +114,8 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Notes = missingNotes(base, recorded)
+	out.Notes = []string{fmt.Sprintf(
+		"users, roles, alarms and members come from backup %s: the change log does not record them", base.ID)}
 	if l.Current != (object.Timeline{}) {
 		out.Notes = append(out.Notes, fmt.Sprintf(
 			"the new snapshot belongs to timeline %s, not to the current timeline %s",
@@ -140,20 +141,6 @@ func (o *CompactOptions) completeFork(ctx context.Context) error {
 		return nil
 	}
 	return lineage.CompleteFork(ctx, o.Repo, o.Point.Timeline, "another recorder")
-}
-
-// missingNotes lists what the new snapshot lacks.
-func missingNotes(base *manifest.Manifest, rec marks.Recorded) []string {
-	notes := []string{
-		fmt.Sprintf(
-			"users, roles, alarms and members come from backup %s: the change log does not record them",
-			base.ID),
-	}
-	if rec.AuthRevision > base.Database.AuthRevision {
-		notes = append(notes,
-			hint.F("users, roles or permissions have changed since, and the new snapshot has the old ones: also take one from etcd ({steward backup create})").String())
-	}
-	return notes
 }
 
 // compaction is a running one.

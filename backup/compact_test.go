@@ -95,7 +95,7 @@ func TestCompactAgain(t *testing.T) {
 		t.Errorf("HashKV %08x, the member has %08x", second.Backup.Database.HashKV, want.Hash)
 	}
 	if len(first.Notes) != 1 || len(second.Notes) != 2 ||
-		!strings.Contains(second.Notes[1], "users, roles or permissions have changed") {
+		!strings.Contains(second.Notes[1], "users, roles or passwords were changed") {
 		t.Errorf("the notes are %q, and %q after a role was added", first.Notes, second.Notes)
 	}
 	if l, err := List(t.Context(), ListOptions{Repo: w.repo}); err != nil || l.Timelines != 1 ||

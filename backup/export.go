@@ -28,6 +28,8 @@ type ExportOptions struct {
 	Repo       *repo.Repo
 	Point      point.Point
 	Identities []age.Identity
+	// Users decides about a point whose users are older than the cluster's were. By default, it is refused.
+	Users point.UsersConsent
 	// To is the file to create; it must not exist. If Stream is set, the checked content is written there
 	// instead, after it was assembled in the directory Scratch.
 	To       string
@@ -69,7 +71,7 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 				"choose another name, or move the existing file")
 		}
 	}
-	l, _, err := point.Choose(ctx, o.Repo, o.Point, point.Options{Identities: o.Identities})
+	l, _, err := point.Choose(ctx, o.Repo, o.Point, point.Options{Identities: o.Identities, Users: o.Users})
 	if err != nil {
 		return nil, err
 	}

@@ -133,8 +133,8 @@ func TestDamagedDuplicate(t *testing.T) {
 			}
 			l, err := point.Locate(t.Context(), r.repo, point.Point{Time: at},
 				point.Options{Identities: []age.Identity{r.id}})
-			if err != nil || l.Revision != base+5 {
-				t.Errorf("a time: %+v, %v; want the last revision seen by then, by names", l, err)
+			if err != nil || l.Revision != base+3 {
+				t.Errorf("a time: %+v, %v; want the last revision that a readable segment has by then", l, err)
 			}
 		})
 	}

@@ -72,10 +72,6 @@ func (p *Plan) notePoint(l *point.Located) {
 	if doubt := l.Resolved().Doubt(); doubt != "" {
 		p.Notes = append(p.Notes, doubt)
 	}
-	if (l.Rebuilt() || l.Snapshot.MadeFrom != nil) && rec.AuthRevision > l.Snapshot.Database.AuthRevision {
-		p.addNote("users, roles or permissions were changed after snapshot %s: the change log does not have "+
-			"them, so the older ones come back", l.Snapshot.ID)
-	}
 	if d := l.Snapshot.Database; d.AuthEnabled && d.Revision > l.Revision {
 		p.addNote(
 			"snapshot %s is newer than the restore point (revision %d), and so are its users, roles and "+

@@ -79,6 +79,8 @@ type Options struct {
 	// ConfirmStaleCaches, if set, is called before a Kubernetes database is restored without a bump. An error
 	// aborts the restore.
 	ConfirmStaleCaches func(ctx context.Context, warning string) error
+	// Users decides about a point whose users are older than the cluster's were. By default, it is refused.
+	Users point.UsersConsent
 	// EndLeases end before etcd starts, and their keys are deleted. All members need the same.
 	EndLeases datadir.Leases
 	// Inspect may be nil.

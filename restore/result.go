@@ -105,6 +105,9 @@ func (p *Plan) otherCommands() (all []Command) {
 		if p.point.Rebuilt() {
 			what = append(what, "--to-revision", fmt.Sprint(p.point.Revision))
 		}
+		if p.point.OlderUsers != nil { // all members must begin alike, so this one has decided
+			what = append(what, "--accept-older-users")
+		}
 		if keys := p.options.Point.Without; keys != "" {
 			what = append(what, "--without-segment", keys)
 		}

@@ -32,7 +32,8 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		return p.inspectFile(ctx)
 	}
 	r := p.options.Repo
-	l, c, err := point.Choose(ctx, r, p.options.Point, point.Options{Identities: p.options.Identities})
+	l, c, err := point.Choose(ctx, r, p.options.Point,
+		point.Options{Identities: p.options.Identities, Users: p.options.Users})
 	if err != nil {
 		return subject{}, err
 	}

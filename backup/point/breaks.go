@@ -49,6 +49,9 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	})
 	out.Current, out.AsOf = recorded.currentBeside(out.Timeline), out.date(p, recorded.recorded)
 	out.asked = p
+	if err := out.compareUsers(ctx, inv, recorded.recorded); err != nil {
+		return nil, err
+	}
 	if archived.Holds(out.Timeline) {
 		out.At = time.Time{} // it was not seen at its import
 	}

@@ -55,6 +55,8 @@ type Options struct {
 	// Whole makes every unreadable segment at the end of the log an error. By default, only those of trusted
 	// hosts are, as the others may be garbage.
 	Whole bool
+	// Users decides whether Choose returns a point with OlderUsers where authentication is or was on.
+	Users UsersConsent
 }
 
 // Located is a restore point with the objects that lead to it. They are known from names and manifests alone,
@@ -85,6 +87,8 @@ type Located struct {
 	Current object.Timeline
 	// Notes explain the choice of objects. Reading the segments may add more.
 	Notes []string
+	// OlderUsers is set if the cluster had other users at this point than its snapshot has.
+	OlderUsers *OlderUsersError
 	// File is set for a point in a file. It has no timeline, and its snapshot has no ID.
 	File File
 

@@ -39,7 +39,8 @@ func newChoice(label string, side lineage.Side, p Point) Choice {
 	return Choice{Label: label, State: side.String(), Seen: side.Time, Point: p}
 }
 
-// Choose is CheckDecided and LocateListed, from one listing. It is for callers that act on the point.
+// Choose is CheckDecided and LocateListed, from one listing. It is for callers that act on the point, and so
+// refuses older users with an [*OlderUsersError].
 func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *repo.Catalog, error) {
 	inv, err := inventory.Take(ctx, r)
 	if err == nil {
@@ -48,7 +49,14 @@ func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *r
 	if err != nil {
 		return nil, nil, err
 	}
-	return LocateListed(ctx, inv.Repo, p, o)
+	l, c, err := LocateListed(ctx, inv.Repo, p, o)
+	if err == nil {
+		err = l.AskForUsers(ctx, o.Users)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return l, c, nil
 }
 
 // CheckDecided returns an [*UndecidedError] if a point may lie on either side of an open break, or if it is

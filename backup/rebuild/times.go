@@ -21,7 +21,7 @@ type Time struct {
 
 // Close reports whether By is the time of the change itself, and not only a bound.
 func (t Time) Close() bool {
-	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= cover.NotedWithin
+	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= cover.Precision
 }
 
 // addMark adds a time mark to the time of revision r.

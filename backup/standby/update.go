@@ -32,6 +32,8 @@ type Options struct {
 	Dir        string
 	Repo       *repo.Repo
 	Identities []age.Identity
+	// OlderUsers, if set, is called when the newest point has older users than the cluster.
+	OlderUsers func(*point.OlderUsersError)
 }
 
 // RefuseDataDir refuses a directory that is, or lies in, a data directory of etcd: one of dataDirs, or one
@@ -135,6 +137,9 @@ func (u *update) follow(ctx context.Context) error {
 	}
 	if err := l.NeedIdentity(u.Identities); err != nil {
 		return err
+	}
+	if l.OlderUsers != nil && u.OlderUsers != nil {
+		u.OlderUsers(l.OlderUsers)
 	}
 	if u.Held.isOf(l.Snapshot) {
 		if u.Status.Divergence != nil {

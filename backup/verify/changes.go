@@ -17,6 +17,8 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/term"
 )
 
 // ChangesVerdict is the outcome for the part of a timeline's change log that was read.
@@ -258,10 +260,24 @@ func (l *logCheck) run(ctx context.Context) error {
 			return err
 		}
 	}
-	err := l.excuseAccepted(ctx)
+	err := cmp.Or(l.noteOlderUsers(ctx), l.excuseAccepted(ctx))
 	v.OK = len(v.Findings) == 0
 	v.Result = v.result()
 	return err
+}
+
+// noteOlderUsers says so if no snapshot has the last change of users yet.
+func (l *logCheck) noteOlderUsers(ctx context.Context) error {
+	all, err := lineage.UsersChanges(ctx, l.o.Repo, l.timeline)
+	if len(all) == 0 {
+		return err
+	}
+	last := all[len(all)-1]
+	hasIt := func(s cover.Snapshot) bool { return !last.Follows(lineage.UsersOf(l.manifests[s.ID])) }
+	if !slices.ContainsFunc(l.snaps, hasIt) {
+		l.notef("no snapshot has the change of users, roles or passwords that was seen at %s", term.Time(last.By.At))
+	}
+	return nil
 }
 
 func (l *logCheck) report(f ChangesFinding) {

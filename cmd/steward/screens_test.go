@@ -27,7 +27,7 @@ type narrowTerminal struct {
 // progressBar matches what a busy machine adds to a screen.
 var progressBar = regexp.MustCompile(`(?m)^.*(\x1b\[| done \[|%).*\n`)
 
-// types returns the screen of a command whose questions are answered with yes.
+// types returns the screen of a command whose questions are answered with yes, or with the second choice.
 func (n narrowTerminal) types(args ...string) string {
 	n.t.Helper()
 	keyboard, tty, err := lab.OpenTerminal(80, 24)
@@ -50,6 +50,9 @@ func (n narrowTerminal) types(args ...string) string {
 		screen.Write(chunk[:read])
 		if read > 0 && strings.HasSuffix(screen.String(), "[y/N] ") {
 			fmt.Fprintln(keyboard, "y")
+		}
+		if read > 0 && strings.HasSuffix(screen.String(), "[1-2] ") {
+			fmt.Fprintln(keyboard, "2")
 		}
 	}
 	_ = cmd.Wait() // the screen has the error

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,23 +50,28 @@ func etcdFor(t *testing.T) func(ts *testscript.TestScript, neg bool, args []stri
 	}
 }
 
-// record [-prove] [REVISION]: records changes of the script's etcd into its store up to a revision, by
+// record [-prove | -moment VARIABLE] [REVISION]: records changes of the script's etcd into its store up to a revision, by
 // default the newest. -prove also records a member's hash, and writes the key "proven", since a proof is
-// stored with the next event.
+// stored with the next event. -moment then takes a moment, at which the recorder confirms that revision.
 func cmdRecord(ts *testscript.TestScript, neg bool, args []string) {
 	prove := len(args) > 0 && args[0] == "-prove"
 	if prove {
 		args = args[1:]
 	}
+	var moment []string
+	if len(args) > 1 && args[0] == "-moment" {
+		moment, args = args[1:2], args[2:]
+	}
 	if neg || len(args) > 1 {
-		ts.Fatalf("usage: record [-prove] [REVISION]")
+		ts.Fatalf("usage: record [-prove | -moment VARIABLE] [REVISION]")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	endpoint := ts.Getenv("ETCDCTL_ENDPOINTS")
+	user, password, _ := strings.Cut(ts.Getenv("ETCDCTL_USER"), ":")
 	cli, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{endpoint}, DialTimeout: 5 * time.Second,
-		Logger: zap.NewNop(),
+		Logger: zap.NewNop(), Username: user, Password: password,
 	})
 	ts.Check(err)
 	defer func() { _ = cli.Close() }()
@@ -76,10 +82,16 @@ func cmdRecord(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(err)
 		rev = object.Revision(n)
 	}
-	rec, err := startRecorder(ctx, ts, endpoint)
+	rec, err := startRecorder(ctx, ts, probe.Access{Endpoints: []string{endpoint}, Username: user, Password: password})
 	ts.Check(err)
 	defer func() { ts.Check(rec.Stop()) }()
 	ts.Check(rec.Wait(ctx, rev))
+	if moment != nil {
+		cmdMoment(ts, false, moment)
+		for taken := time.Now(); !rec.Status().ThroughTime.After(taken); time.Sleep(10 * time.Millisecond) {
+			ts.Check(ctx.Err())
+		}
+	}
 	if !prove {
 		return
 	}
@@ -104,7 +116,7 @@ func newestRevision(ctx context.Context, cli *clientv3.Client) (object.Revision,
 	return object.Revision(resp.Header.Revision), nil
 }
 
-func startRecorder(ctx context.Context, ts *testscript.TestScript, endpoint string) (*recordtest.Recorder,
+func startRecorder(ctx context.Context, ts *testscript.TestScript, access probe.Access) (*recordtest.Recorder,
 	error,
 ) {
 	policy, err := ownPolicy(ts.Getenv("STATE_DIRECTORY"))
@@ -124,9 +136,7 @@ func startRecorder(ctx context.Context, ts *testscript.TestScript, endpoint stri
 		return nil, err
 	}
 	return recordtest.Start(record.Options{
-		Repo: r.Trusting(policy), Cluster: snapshot.Cluster{
-			Access: probe.Access{Endpoints: []string{endpoint}},
-		}, Recipients: to,
+		Repo: r.Trusting(policy), Cluster: snapshot.Cluster{Access: access}, Recipients: to,
 		SpoolDir: filepath.Join(ts.Getenv("WORK"), "recorder"),
 	})
 }

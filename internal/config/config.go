@@ -29,6 +29,7 @@ type Config struct {
 	Trust      Trust      `yaml:"trust"`
 	Clusters   []Cluster  `yaml:"clusters"`
 	Limits     Limits     `yaml:"limits"`
+	Restore    restoring  `yaml:"restore"`
 	// The address of the status page and metrics.
 	Listen string `yaml:"listen"`
 	// Further host names that clients can use for it.
@@ -50,6 +51,12 @@ type Config struct {
 	withoutBackups string
 	azureSecret    secret   // see Options.AzureSecret
 	unused         []string // see [credential.Facts]
+}
+
+// restoring has the decisions that apply to every restore.
+type restoring struct {
+	// Restore a point without asking, although users or passwords were changed after its snapshot.
+	AcceptOlderUsers bool `yaml:"accept_older_users"`
 }
 
 // pageSettings configure the status page.

@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
@@ -78,7 +79,7 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string, 
 		DataDir: dataDir, WALDir: walDir, Name: j.member.Name, Spare: j.site.Spare,
 		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
 		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
-		EndLeases:     j.basis.EndLeases,
+		EndLeases: j.basis.EndLeases, Users: point.AcceptOlderUsers, // the plan was accepted
 		ServerVersion: j.basis.ServerVersion, Owner: owner, Progress: j.site.Progress, Clone: j.whole.Clone,
 		// The cluster may have backups by now. This member of it has never run.
 		AllowSameClusterID: j.isLate(j.Step.Party),

@@ -48,8 +48,8 @@ func (m Mark) WasNewest() bool { return m.Kind != Closed && m.Kind != Streamed }
 const (
 	// Precision is how far the state that a time resolves to can be from that time, by the recorder's clock.
 	Precision = time.Second
-	// NotedWithin is how far apart a Noted mark and the one before it are at most, unless the recorder was away.
-	NotedWithin = 6 * time.Second
+	// notedWithin is how far apart a Noted mark and the one before it are, unless the recorder was away.
+	notedWithin = 6 * time.Second
 )
 
 // Moment is a time as a restore point: the last revision at or before it.

@@ -24,7 +24,7 @@ func isDated(marks []Mark, m Moment, at time.Time) bool {
 		}
 	}
 	return at.Sub(last) <= Precision || slices.ContainsFunc(marks, func(k Mark) bool {
-		return k.Kind == Noted && k.Revision > m.Revision && k.Time.Sub(last) <= NotedWithin
+		return k.Kind == Noted && k.Revision > m.Revision && k.Time.Sub(last) <= notedWithin
 	})
 }
 

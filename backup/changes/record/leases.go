@@ -29,9 +29,6 @@ const (
 	leasesSoon = 200 * time.Millisecond
 	// leasesWait is how long a segment that is due waits for the TTLs of its leases.
 	leasesWait = time.Second
-	// authEvery is how often the auth revision is asked for. Each question is an entry in the cluster's raft
-	// log.
-	authEvery = time.Minute
 )
 
 // leaseBook remembers leases from session to session. Only one session's goroutine uses it.
@@ -184,23 +181,4 @@ func (s *session) askTTLs(ctx context.Context, ids []clientv3.LeaseID) (found []
 		found = append(found, l)
 	}
 	return found, rest, nil
-}
-
-// recordAuth demands a full snapshot when users, roles or permissions have changed: a watch shows neither
-// them nor passwords.
-func (s *session) recordAuth(ctx context.Context) {
-	s.readAuth(ctx)
-	for range ticks(ctx, min(authEvery, 6*s.r.o.LeasesEvery)) {
-		s.readAuth(ctx)
-	}
-}
-
-func (s *session) readAuth(ctx context.Context) {
-	ask, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	if resp, err := s.m.cli.AuthStatus(ask); err == nil {
-		s.r.noteAuth(resp.AuthRevision)
-	} else if ctx.Err() == nil {
-		s.r.o.Log.Debug("auth revision unknown", "endpoint", s.m.Endpoint, "error", err)
-	}
 }

@@ -131,7 +131,8 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 ) error {
 	waiting, stored := f.queue.segmentsOf(t), c.SegmentsOf(t)
 	segs := append(slices.Clone(waiting), stored...)
-	have, err := f.readSnapshot(ctx, c, t, &rec), error(nil)
+	have, users := f.readSnapshot(ctx, c, t, &rec)
+	var err error
 	if len(segs) > 0 {
 		if have, err = f.afterGaps(ctx, t, lastOf(segs), rec); err != nil {
 			return err
@@ -154,6 +155,7 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 	if err != nil {
 		return err
 	}
+	k.users.measureBy(users)
 	members, _ := f.m.listMembers(ctx) // without them, the data are still compared
 	revived := cmp.Or(f.history.Revived(t, members), f.history.Returned(t))
 	if revived != "" {
@@ -232,28 +234,32 @@ func (f *follower) restartEmpty(ctx context.Context, t object.Timeline, snapshot
 // newestSnapshot returns the timeline's complete snapshot of the highest revision, which is 0 without one.
 func newestSnapshot(c *repo.Catalog, t object.Timeline) (newest repo.Entry) {
 	for _, e := range c.Backups() {
-		if e.Timeline == t && e.Revision > newest.Revision {
+		if e.Timeline == t && e.Revision >= newest.Revision {
 			newest = e
 		}
 	}
 	return newest
 }
 
-// readSnapshot returns the newest snapshot's revision, or 0. Its auth revision goes into rec: changes are
-// measured by what would be restored.
+// readSnapshot returns the newest snapshot's revision, or 0, and its users: changes are measured by what
+// would be restored.
 func (f *follower) readSnapshot(ctx context.Context, c *repo.Catalog, t object.Timeline,
 	rec *marks.Recorded,
-) object.Revision {
+) (object.Revision, usersLog) {
 	e := newestSnapshot(c, t)
 	if e.Revision == 0 {
-		return 0
+		return 0, usersLog{}
 	}
 	m, err := f.o.Repo.Manifest(ctx, e)
 	if err != nil {
 		f.o.Log.Warn("manifest of the newest snapshot not readable", "snapshot", string(e.ID), "error", err)
-		return e.Revision
+		return e.Revision, usersLog{}
 	}
 	f.based, f.basedAt, f.basedKeys = m.Database.Size, e.Revision, m.Database.Keys
-	rec.AuthRevision, rec.RaftTerm = m.Database.AuthRevision, max(rec.RaftTerm, m.Source.RaftTerm)
-	return e.Revision
+	rec.RaftTerm = max(rec.RaftTerm, m.Source.RaftTerm)
+	users := usersLog{last: lineage.UsersOf(m)}
+	if m.MadeFrom == nil { // otherwise its users are those of an earlier time
+		users.at = lineage.Position{Revision: e.Revision, At: e.Time()}
+	}
+	return e.Revision, users
 }

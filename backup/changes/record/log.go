@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/backup/changes"
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -50,6 +49,7 @@ type openLog struct {
 	missedStore  bool            // the last attempt to locate the log failed at the store
 	late         bool            // the segment is due as soon as it ends with a whole revision
 	first        chan struct{}   // receives when the segment has its first event
+	sealed       chan struct{}   // receives when it is closed
 }
 
 // knowledge is what is known of the log's end, and of the cluster when it last answered.
@@ -66,8 +66,7 @@ type knowledge struct {
 	highest  object.Revision
 	from     object.Revision // where the log was begun
 	term     uint64
-	auth     uint64
-	authSeen bool // auth is of this timeline
+	users    usersLog
 	faults   int  // faulty watches in a row
 	unread   int  // sessions in a row that could not read the notes of a snapshot
 	stalls   int  // silent watches in a row
@@ -83,7 +82,7 @@ type knowledge struct {
 func newOpenLog(o *Options, q *queue) openLog {
 	return openLog{
 		o: o, queue: q, whole: wholeMax, piece: watch.MaxFragment, first: make(chan struct{}, 1),
-		indexes:  make(chan *logindex.Built, indexesWaiting),
+		indexes: make(chan *logindex.Built, indexesWaiting), sealed: make(chan struct{}, 1),
 		reporter: &reporter{log: o.Log, notify: o.Signal, status: Status{State: Starting}},
 		tail:     tail{buf: buffer{dir: o.SpoolDir, limit: int(o.SegmentSize) + bufferSlack}},
 	}
@@ -173,6 +172,10 @@ func (l *openLog) sealTail() error {
 		return fmt.Errorf("seal revisions %d to %d: %w", l.tail.first, l.tail.have, err)
 	}
 	l.known.check, l.known.plain, l.known.recorded = check, false, true
+	select {
+	case l.sealed <- struct{}{}:
+	default:
+	}
 	return l.tail.reset()
 }
 
@@ -200,7 +203,7 @@ func (l *openLog) currentMark() marks.Recorded {
 	return marks.Recorded{
 		Timeline: k.timeline, Highest: max(k.highest, l.tail.have), Through: through.rev,
 		Time: through.at.UTC(),
-		From: k.from, RaftTerm: k.term, AuthRevision: k.auth,
+		From: k.from, RaftTerm: k.term, AuthRevision: k.users.last.AuthRevision,
 		Check: check.Revision, CheckSHA256: check.SHA256, Gaps: k.gaps, Host: l.o.Host,
 		Steward: steward(),
 	}
@@ -213,8 +216,7 @@ func (l *openLog) resumeAt(t object.Timeline, have object.Revision, m *member, r
 	}
 	l.known = knowledge{
 		located: true, timeline: t, term: rec.RaftTerm,
-		check: fingerprint{Revision: rec.Check, SHA256: rec.CheckSHA256},
-		auth:  rec.AuthRevision, authSeen: rec.AuthRevision > 0,
+		check:   fingerprint{Revision: rec.Check, SHA256: rec.CheckSHA256},
 		highest: max(rec.Highest, have), from: rec.From, large: bulky(m.DBSize-l.based, m.rev-have),
 		gaps: l.spooledGaps(t), suspect: l.known.suspect, version: m.Version,
 	}
@@ -355,21 +357,4 @@ func (l *openLog) suspectVersion(why string) {
 	l.demandSnapshot(SignalSuspect, 0,
 		"watches of etcd %s have known bugs (%s): full snapshots compensate until it is upgraded",
 		l.known.version, why)
-}
-
-// noteAuth demands a full snapshot if the auth revision has changed.
-func (l *openLog) noteAuth(rev uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	k := &l.known
-	if k.authSeen && k.auth == rev {
-		return
-	}
-	changed := k.authSeen
-	k.auth, k.authSeen = rev, true
-	l.notes.add(changes.Record{Kind: changes.KindAuth, Auth: changes.Auth{Revision: l.tail.have, Auth: rev}})
-	if changed {
-		l.demandSnapshot(SignalAuth, 0,
-			"users, roles or permissions changed: only a full snapshot holds them")
-	}
 }

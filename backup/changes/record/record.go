@@ -58,7 +58,7 @@ type Options struct {
 	Progress, Stall time.Duration
 	// MarkEvery is how often marks.Recorded is written; 0 means one minute.
 	MarkEvery time.Duration
-	// LeasesEvery is how often leases and the auth revision are read; 0 means 10 s.
+	// LeasesEvery is how often leases are read; 0 means 10 s.
 	LeasesEvery time.Duration
 	// ProofEvery is how often a member is asked for its HashKV; 0 means hourly, a negative value only after
 	// Prove.
@@ -121,6 +121,7 @@ type Recorder struct {
 	choose func(backlog) method
 	unkept int64 // as in probe.Options; only the goroutine of the proofs uses it
 
+	usersPace   demandPace
 	interrupted atomic.Bool // a problem was logged, and no event has come since
 }
 

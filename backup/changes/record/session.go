@@ -58,7 +58,7 @@ func (r *Recorder) recordFrom(ctx context.Context, m *member) error {
 	r.o.Log.Log(ctx, level, "recording", "endpoint", m.Endpoint, "version", m.Version, "from", int64(from))
 	var wg sync.WaitGroup
 	for _, ask := range []func(context.Context){
-		s.checkProgress, s.sampleRevisions, s.awaitStore, s.recordLeases, s.recordAuth, s.recordProofs,
+		s.checkProgress, s.sampleRevisions, s.awaitStore, s.recordLeases, s.recordUsers, s.recordProofs,
 		s.recordMembers,
 	} {
 		wg.Go(func() { ask(ctx) })

@@ -232,25 +232,34 @@ func TestTailCheck(t *testing.T) {
 }
 
 // TestTailMarks: marks are 100 ms apart while events come, never go back, have the time of the last event
-// before a pause, and cover quiet times.
+// before a pause, and cover quiet times. A revision that may have come late has only the time of its sample.
 func TestTailMarks(t *testing.T) {
 	l := newTail(t, 10)
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	at := func(ms int) time.Time { return begin.Add(time.Duration(ms) * time.Millisecond) }
 	for _, s := range []struct {
-		ms int
-		r  *watch.Response
+		ms      int
+		sampled object.Revision
+		r       *watch.Response
 	}{
-		{0, message(t, false, 11)},
-		{50, message(t, false, 12)},
-		{120, message(t, false, 13)},
-		{-5000, message(t, false, 14)}, // the clock went back
-		{130, message(t, false, 15)},
-		{900, progress(t, 15)},
-		{1000, message(t, false, 16)},
-		{1010, message(t, false, 17)},
+		{-100, 10, nil},
+		{0, 0, message(t, false, 11)},
+		{50, 0, message(t, false, 12)},
+		{120, 0, message(t, false, 13)},
+		{-500, 0, message(t, false, 14)}, // the clock went back
+		{130, 0, message(t, false, 15)},
+		{900, 15, nil},
+		{950, 0, progress(t, 15)}, // also from a member that is cut off
+		{1000, 0, message(t, false, 16)},
+		{3000, 0, message(t, false, 17)}, // after a stall
+		{3100, 19, nil},
+		{5000, 0, message(t, false, 18, 19, 20)},
+		{5100, 20, nil},
+		{5110, 0, message(t, false, 21)},
 	} {
-		if err := l.addResponse(s.r, at(s.ms)); err != nil {
+		if s.r == nil {
+			l.addSample(moment{s.sampled, at(s.ms)})
+		} else if err := l.addResponse(s.r, at(s.ms)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -268,7 +277,7 @@ func TestTailMarks(t *testing.T) {
 			got = append(got, m.Time.Sub(begin).String()+"="+m.Revision.Hex()[14:])
 		}
 	}
-	if want := "0s=0b 120ms=0d 130ms=0f 900ms=0f 1s=10 1.01s=11"; strings.Join(got, " ") != want {
+	if want := "-100ms=0a -100ms=0a 0s=0b 120ms=0d 130ms=0f 900ms=0f 1s=10 3.1s=13 5.1s=14 5.11s=15"; strings.Join(got, " ") != want {
 		t.Fatalf("marks %v, want %s", got, want)
 	}
 }

@@ -49,7 +49,10 @@ func (m *timedMember) revisionAt(at time.Time) object.Revision {
 	return object.Revision(n - 1)
 }
 
-const memberTick = 50 * time.Millisecond
+const (
+	memberTick = 50 * time.Millisecond
+	timedFlush = 4 * time.Second
+)
 
 func (m *timedMember) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	for m.stalled.Load() {
@@ -121,7 +124,7 @@ func (c *timedCluster) takeSnapshot(authRevision uint64, authEnabled bool) {
 func (c *timedCluster) start(off time.Duration, signal func(Signal)) {
 	r := forge.Must(New(Options{
 		Repo: c.repo, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: []string{"timed"}}},
-		SpoolDir: c.TempDir(), Host: "test", ProofEvery: -1, Flush: 4 * time.Second, Signal: signal,
+		SpoolDir: c.TempDir(), Host: "test", ProofEvery: -1, Flush: timedFlush, Signal: signal,
 		Now: func() time.Time { return time.Now().Add(off) },
 	}))
 	r.reach = c.reach

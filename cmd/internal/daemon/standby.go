@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/standby"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/config"
@@ -69,6 +70,13 @@ func keepStandby(loop context.Context, c *cluster) {
 		return
 	}
 	log := c.log.With("job", "standby")
+	var reported point.OlderUsersError
+	o.OlderUsers = func(older *point.OlderUsersError) {
+		if *older != reported {
+			reported = *older
+			log.Warn("standby has older users", "detail", older.Error())
+		}
+	}
 	interval := min(time.Duration(c.cfg.Changes.Flush), standbyRestMax) // or health would call it stale
 	for rest := interval; loop.Err() == nil; {
 		if c.readPause(loop, pauseLimit) {

@@ -35,6 +35,7 @@ type Inventory struct {
 
 	mu     sync.Mutex
 	widest *repo.Catalog // the listing that has taken least from a summary
+	users  map[object.Timeline][]lineage.UsersChange
 }
 
 // Take returns the inventory that r belongs to, or else lists the repository.
@@ -95,7 +96,7 @@ func OfBackups(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 func Of(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err error) {
 	inv := &Inventory{
 		Catalog: c, History: &lineage.History{}, taken: time.Now(), pins: r.Trust().Pins(),
-		widest: c,
+		widest: c, users: map[object.Timeline][]lineage.UsersChange{},
 	}
 	if first := carriedBy(r); first != nil {
 		inv.Repo, inv.History, inv.Unattended, inv.Omitted = r, first.History, first.Unattended, first.Omitted
@@ -127,6 +128,22 @@ func (inv *Inventory) WholeHistory(ctx context.Context) (*lineage.History, error
 		return inv.History, nil
 	}
 	return lineage.Read(ctx, inv.Repo, inv.Catalog)
+}
+
+// UsersChanges is lineage.UsersChanges, which it reads once for all searches of a listing.
+func (inv *Inventory) UsersChanges(ctx context.Context, t object.Timeline) ([]lineage.UsersChange, error) {
+	first := carriedBy(inv.Repo)
+	first.mu.Lock()
+	defer first.mu.Unlock()
+	all, isRead := first.users[t]
+	if isRead {
+		return all, nil
+	}
+	all, err := lineage.UsersChanges(ctx, inv.Repo, t)
+	if err == nil {
+		first.users[t] = all
+	}
+	return all, err
 }
 
 // Listed returns a catalog in which no segment with this revision, or a later one, comes from a summary. If r

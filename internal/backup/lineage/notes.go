@@ -39,6 +39,7 @@ const (
 	filesKind   = "files"
 	archiveKind = "archive"
 	membersKind = "members"
+	usersKind   = "users"
 	lossesKind  = "losses"
 	strayKind   = "stray"
 	restoreKind = "restored"
@@ -77,7 +78,8 @@ type restoreNote struct {
 
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
-		filesNote | archiveNote | membersNote | lossesNote | rollbackNote | repo.Successor | audit.Entry
+		filesNote | archiveNote | membersNote | usersNote | lossesNote | rollbackNote |
+		repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -251,10 +253,13 @@ func writtenAt(doc []byte) time.Time {
 	var files filesNote
 	var archive archiveNote
 	var members membersNote
+	var users usersNote
 	var losses lossesNote
 	switch {
 	case sealed.Unseal(membersKind, noteFormat, doc, &members) == nil:
 		return members.newest().At
+	case sealed.Unseal(usersKind, noteFormat, doc, &users) == nil && len(users.Changes) > 0:
+		return users.Changes[len(users.Changes)-1].By.At
 	case sealed.Unseal(archiveKind, noteFormat, doc, &archive) == nil:
 		return archive.At
 	case sealed.Unseal(lossesKind, noteFormat, doc, &losses) == nil && len(losses.Losses) > 0:

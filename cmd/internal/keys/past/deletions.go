@@ -37,7 +37,7 @@ func (r *Repo) FindDeletions(ctx context.Context, w Window, of ...deleted.Select
 		return found, err
 	}
 	early, now := map[string]*deleted.Deletion{}, time.Now()
-	w.Since = point.Point{Time: now}
+	w.Since = About(now)
 	wanted := slices.Clone(found.Deletions)
 	for i, m := range found.Matches {
 		if m.Cause != nil && of[i].Query.Name != "" { // it may be stuck, with no change in the window

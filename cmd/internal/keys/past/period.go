@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
@@ -25,6 +26,9 @@ type Window struct {
 	// Compare tells which deleted objects were created again with other content. That takes a second reading.
 	Compare bool
 }
+
+// About returns the start of a window for which no person has named a time, so that it may begin earlier.
+func About(at time.Time) point.Point { return point.Point{Time: at, OrEarlier: true} }
 
 // A Period is the recorded history in a Window.
 type Period struct {
@@ -82,7 +86,8 @@ func (w Window) hasStart() bool { return w.Since.Revision != 0 || !w.Since.Time.
 // A span that has ended before that start is empty.
 func (r *Repo) locateBack(ctx context.Context, w Window) (_ *point.Span, reached bool, _ error) {
 	span, err := r.LocateSpan(ctx, w.Since, w.Until)
-	if !w.hasStart() || r.file != nil || fail.ExitCode(err) != fail.Unsafe {
+	undated, isUndated := errors.AsType[*cover.UndatedError](err)
+	if isUndated && !undated.Gap || !w.hasStart() || r.file != nil || fail.ExitCode(err) != fail.Unsafe {
 		return span, w.hasStart(), err
 	}
 	if span, err = r.LocateSpan(ctx, point.Point{}, w.Until); err != nil {

@@ -169,7 +169,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	var exact int64 // a bump would compact the revision that is compared
 	o := restore.Options{
 		Repo: from, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
-		File: r.File, OpenFile: r.OpenFile, Inspect: r.Inspect,
+		File: r.File, OpenFile: r.OpenFile, Inspect: r.Inspect, Users: point.AcceptOlderUsers,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers

@@ -139,6 +139,7 @@ func (r *Restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	at := point.Point{}
 	if o.Point != at {
 		at.Time = cmp.Or(o.Point.Time, r.point.Located().At, r.point.Source.Taken)
+		at.OrEarlier = true // no flag names the revision of a further etcd
 	}
 	listed, err := inventory.Unattended(ctx, site.Repo) // no flag names the timeline of a further etcd
 	if err != nil {
@@ -147,7 +148,7 @@ func (r *Restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	o = restore.Options{
 		Repo: listed, Point: at, Identities: o.Identities, ServerVersion: o.ServerVersion,
 		Etcd: restore.EtcdHere(site.Machine, s.Etcd, ""), InitialCluster: s.Basis.InitialCluster,
-		InitialClusterToken: s.Basis.Token,
+		InitialClusterToken: s.Basis.Token, Users: o.Users,
 	}
 	o.Served = surveyPresent(ctx, site.Access, o.Etcd).revision
 	p, err := prepareBeside(ctx, o)
@@ -164,6 +165,9 @@ func (r *Restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	r.secondaryObjects = append(r.secondaryObjects, objects...)
 	r.warn("%s is restored too: to revision %d, from backup %s of %s", s.Etcd, p.Revision, p.Source.ID,
 		term.Time(p.Source.Taken))
+	for _, note := range p.Located().Notes {
+		r.warn("%s: %s", s.Etcd, note)
+	}
 	if l := p.Located(); l.Current != (object.Timeline{}) {
 		r.warn("that is timeline %s of %s, not the current %s", l.Timeline, s.Etcd, l.Current)
 	}

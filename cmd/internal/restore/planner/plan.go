@@ -39,6 +39,8 @@ type Options struct {
 	File *File
 	// OfSurvivor is set if the restore point is the survivor's snapshot, which this command has just stored.
 	OfSurvivor bool
+	// Users decides about older users, for each etcd.
+	Users point.UsersConsent
 	// InitialCluster, or Single, replaces the members of the backup.
 	InitialCluster string
 	Single         bool
@@ -200,7 +202,7 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 	o = restore.Options{
 		Repo: listed, Point: at, Single: r.options.Single, InitialCluster: r.options.InitialCluster,
 		ServerVersion: r.options.ServerVersion, Etcd: restore.EtcdHere(r.site.Machine, r.site.Etcd, ""),
-		InitialClusterToken: restore.NewToken(),
+		InitialClusterToken: restore.NewToken(), Users: r.options.Users,
 	}
 	aside.Of(&o).Quota = r.site.Machine.Quota(r.site.Etcd)
 	if len(r.ids) > 0 {

@@ -51,7 +51,7 @@ snapshot. The restores of k3s, RKE2, k0s and Talos do not bump the revision, so 
 			command.String(&o.to, "to", "`FILE` to write; - is standard output"),
 			command.String(&o.bump, "bump-revision",
 				"add this `NUMBER` to the revision, so that watchers notice a restore; auto chooses it")),
-		Uses: command.Reading | command.Spool,
+		Uses: command.Reading | command.Spool | command.Restoring,
 		Run:  o.run,
 	}
 }
@@ -66,7 +66,7 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	job := backup.ExportOptions{To: o.to}
+	job := backup.ExportOptions{To: o.to, Users: s.ConsentToUsers}
 	switch {
 	case o.to == "":
 		return s.Usage("missing flag: --to FILE")

@@ -35,7 +35,7 @@ var sharedLines = []struct {
 	{"S3", Store},
 	{"Azure", Azure},
 	{"etcd", Etcd},
-	{"trust", Signatures},
+	{"trust", Signatures | Restoring},
 	{"encryption", Sealing | Opening},
 	{"files", Spool | State},
 }

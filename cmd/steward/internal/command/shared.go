@@ -7,7 +7,7 @@ import (
 	"etcd-steward/internal/config"
 )
 
-// Groups is a set of groups of shared flags. Every command accepts all but Spool, State and DryRun, so that
+// Groups is a set of groups of shared flags. Every command accepts all but the optional ones, so that
 // scripts can always pass the same ones. Its help shows those that it uses.
 type Groups uint
 
@@ -24,6 +24,7 @@ const (
 	Spool                            // --spool-dir
 	State                            // --state-dir
 	DryRun                           // --dry-run
+	Restoring                        // --accept-older-users
 	Azure                            // the help lists Azure's flags, which apply like those of Store
 	unlisted                         // only the man page shows them
 	general                          // used by every command
@@ -31,7 +32,7 @@ const (
 	Reading  = Store | Opening | Signatures
 	Rolling  = Store | Etcd | Opening | Asking
 	Changing = Store | Etcd | Sealing | Asking
-	optional = Spool | State | DryRun
+	optional = Spool | State | DryRun | Restoring
 )
 
 // Shared has the values of the shared flags as they were typed. What applies, after the environment and the
@@ -39,7 +40,7 @@ const (
 type Shared struct {
 	Config, Cluster, Etcd, Output string
 	Timeout                       time.Duration
-	Yes, DryRun                   bool
+	Yes, DryRun, OlderUsers       bool
 	SpoolDir, StateDir            string
 
 	Store, S3Endpoint, S3Region, S3CAFile, S3Profile string
@@ -85,6 +86,8 @@ const outputUsage = "`FORMAT`: table, wide (all columns), yaml or json"
 func (s *Shared) flags() []*Flag {
 	return slices.Concat([]*Flag{
 		Bool(&s.DryRun, "dry-run", "show what would be done, and change nothing").in(DryRun),
+		Bool(&s.OlderUsers, AcceptUsersFlag[2:], "restore a point whose users or passwords were changed after its snapshot").
+			Sets("restore.accept_older_users").in(Restoring),
 		String(&s.SpoolDir, "spool-dir", "`DIR` for temporary files, with room for the database").
 			DefaultText("from the configuration").in(Spool).EmptyIsUnset(),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").

@@ -88,7 +88,7 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 // countDeleted counts the selected keys that were deleted recently and are still missing, apart from those
 // that are known to have had a lease. last is the revision of the last of those deletions.
 func (r *applyRun) countDeleted(ctx context.Context) (count int, last object.Revision, _ error) {
-	since := point.Point{Time: time.Now().Add(-deletedWithin)}
+	since := past.About(time.Now().Add(-deletedWithin))
 	until := r.onTimeline(int64(r.Point.Revision))
 	period, err := r.stored.LocatePeriod(ctx, past.Window{Since: since, Until: until, Gaps: true})
 	if err != nil {

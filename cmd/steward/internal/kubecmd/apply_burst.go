@@ -85,7 +85,7 @@ func (r *applyRun) onTimeline(revision object.Revision) point.Point {
 func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.Time, of deleted.Selection) {
 	w := past.Window{Until: r.onTimeline(object.Revision(r.given.deletedUntil)), Compare: true}
 	if !asOf.IsZero() {
-		w.Since.Time = asOf.Add(-nearby)
+		w.Since = past.About(asOf.Add(-nearby))
 		later := w.Until
 		later.Time = asOf.Add(nearby)
 		_, beyond := stored.Locate(ctx, later)

@@ -172,7 +172,7 @@ func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection
 func (s *deletionSearch) searchBack(ctx context.Context) (*past.Deletions, error) {
 	w, isFile := past.Window{Until: s.until}, s.given.objects.File.Name != ""
 	if !isFile {
-		w.Since.Time = time.Now().Add(-recentHours * time.Hour)
+		w.Since = past.About(time.Now().Add(-recentHours * time.Hour))
 	}
 	found, err := s.stored.FindDeletions(ctx, w, s.missing...)
 	if err != nil || isFile || found.Short != "" ||
@@ -180,7 +180,7 @@ func (s *deletionSearch) searchBack(ctx context.Context) (*past.Deletions, error
 		return found, err
 	}
 	s.call.Note("searching the last %d days for a deletion", searchDays)
-	w.Since.Time = time.Now().AddDate(0, 0, -searchDays)
+	w.Since = past.About(time.Now().AddDate(0, 0, -searchDays))
 	return s.stored.FindDeletions(ctx, w, s.missing...)
 }
 

@@ -22,7 +22,7 @@ func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at poin
 ) {
 	w := past.Window{Until: at, Compare: !r.call.Given(&r.given.plan.OnlyMissing)}
 	if r.given.objects.File.Name == "" {
-		w.Since.Time = time.Now().Add(-deletedWithin)
+		w.Since = past.About(time.Now().Add(-deletedWithin))
 	}
 	found, err := stored.FindDeletions(ctx, w, of...)
 	if err != nil { // the plan does not depend on older history

@@ -125,7 +125,7 @@ func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, rec
 	bounded := s.Given(&first.Time, &first.Revision, &last.ID, &last.Revision, &last.Timeline,
 		&o.objects.File.Name)
 	if recent != "" && o.since == "" && !bounded {
-		w.Since.Time = cmp.Or(w.Until.Time, now).Add(-deletedWithin)
+		w.Since = past.About(cmp.Or(w.Until.Time, now).Add(-deletedWithin))
 		s.Note("listing the %s since %s", recent, term.Time(w.Since.Time))
 	}
 	r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))

@@ -85,9 +85,28 @@ func (r *run) locateInPod(ctx context.Context, member *pod.Running) (string, err
 	return local.DescribePoint(ctx, s, r.at)
 }
 
+// acceptUsersInPod reports whether the point has older users, which the person accepts. The member's start can
+// ask nobody, and reports any other problem of the point.
+func (r *run) acceptUsersInPod(ctx context.Context, member *pod.Running) (bool, error) {
+	s, err := member.Session()
+	if err != nil {
+		return false, err
+	}
+	at, _ := local.LocatePoint(ctx, s, r.at)
+	s = &command.Session{Call: r.Call, Config: s.Config} // the member's own is silent
+	if at == nil || at.OlderUsers == nil {
+		return s.AcceptsOlderUsers(), nil
+	}
+	return true, at.AskForUsers(ctx, s.ConsentToUsers)
+}
+
 // request says all before it stops etcd, since this command ends with the container.
 func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choice) error {
+	olderUsers := false
 	err := r.show(c, true)
+	if err == nil && (c.Action == incident.Restore || c.Action == incident.Rewind) {
+		olderUsers, err = r.acceptUsersInPod(ctx, member)
+	}
 	if err == nil {
 		err = r.Confirm(ctx, "Go on?")
 	}
@@ -101,7 +120,7 @@ func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choic
 	if err != nil {
 		return err
 	}
-	return member.Request(c.Action, r.wishes, r.pointFlags)
+	return member.Request(c.Action, r.wishes, r.pointFlags, olderUsers)
 }
 
 func follow(member *pod.Running) hint.Text {

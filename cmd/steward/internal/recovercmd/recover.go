@@ -22,7 +22,7 @@ import (
 )
 
 // shared are the flags that the steps inherit.
-const shared = command.Reading | command.Changing | command.Spool | command.State
+const shared = command.Reading | command.Changing | command.Spool | command.State | command.Restoring
 
 type options struct {
 	hosts, gone, wiped []string

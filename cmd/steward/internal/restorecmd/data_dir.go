@@ -54,8 +54,9 @@ caches notice.`,
 			"steward restore data-dir --data-dir restored",
 			`steward restore data-dir --to-time "10 minutes ago" --dry-run`,
 		},
-		Flags:   d.flags(),
-		Uses:    command.Reading | command.Asking | command.WhichEtcd | command.Spool | command.DryRun,
+		Flags: d.flags(),
+		Uses: command.Reading | command.Asking | command.WhichEtcd | command.Spool | command.DryRun |
+			command.Restoring,
 		Changes: command.ChangesSystem, Preserves: true, Infer: true,
 		OnlyShows: func(*command.Call) bool { return d.member.Clone }, // the audit log is the original's
 		Run:       d.run,
@@ -248,6 +249,7 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	o.File, o.SkipHashCheck = d.file.Name, d.file.SkipHashCheck
 	o.Etcd = cmp.Or(restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir), etcdOfEnvironment(s.Machine()))
 	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.inspect
+	o.Users = s.ConsentToUsers
 	aside.Of(&o).Quota = s.Quota()
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)

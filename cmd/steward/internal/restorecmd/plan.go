@@ -25,7 +25,8 @@ import (
 )
 
 // planning are the shared flags of the commands that can make a plan.
-const planning = command.Reading | command.Changing | command.Spool | command.State | command.DryRun
+const planning = command.Reading | command.Changing | command.Spool | command.State | command.DryRun |
+	command.Restoring
 
 type planOptions struct {
 	point   command.PointOptions
@@ -223,6 +224,7 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*pla
 			o.lost = countLoss(ctx, o.later, past.LossOptions{Rebuilt: db, Patience: lossPatience})
 		}
 	}
+	c.Users = s.ConsentToUsers
 	c.TrialEtcd = []string{ownProgram(), serveName}
 	c.Point = func(ctx context.Context, r *repo.Repo) (*repo.Repo, point.Point, error) {
 		err := o.source.ChooseHistory(ctx, r)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
@@ -82,18 +83,49 @@ func (src *Source) ask(ctx context.Context, cause string, answers []answer, othe
 			errors.New("a break in history needs a decision; nothing was changed"),
 			hint.F("type one of these; %s", otherwise)), commands)
 	}
-	word, err := command.Typed(ctx, s.Call, func() (string, error) {
-		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("Use which history? [1-%d]", len(answers)))
-	})
+	n, err := src.pick(ctx, "Use which history?", len(answers))
 	if err != nil {
 		return "", err
 	}
-	n, _ := strconv.Atoi(word)
-	if n < 1 || n > len(answers) {
-		return "", fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+	src.Point = answers[n].Point
+	return answers[n].store, nil
+}
+
+// chooseRevision asks before a restore to a time that has no certain revision. Without a person, that time is
+// refused when it is used.
+func (src *Source) chooseRevision(ctx context.Context) error {
+	s := src.session
+	if src.use != Restoring || src.Point.Time.IsZero() || !s.Interactive() || s.Flags.Yes {
+		return nil
 	}
-	src.Point = answers[n-1].Point
-	return answers[n-1].store, nil
+	_, err := src.locate(ctx, src.Repo)
+	undated, isUndated := errors.AsType[*cover.UndatedError](err)
+	if !isUndated {
+		return nil
+	}
+	s.Note("%v.", undated)
+	s.Note("To see the changes between them: %s", undated.Changes())
+	s.Note("  1) revision %d, before those changes", undated.Before)
+	s.Note("  2) revision %d, after them", undated.After)
+	revisions := []object.Revision{undated.Before, undated.After}
+	n, err := src.pick(ctx, "Restore which one?", len(revisions))
+	if err == nil {
+		src.Point = point.Point{Timeline: undated.Timeline, Revision: revisions[n], Without: src.Point.Without}
+	}
+	return err
+}
+
+// pick returns the index of the numbered answer that a person types.
+func (src *Source) pick(ctx context.Context, question string, answers int) (int, error) {
+	s := src.session
+	word, err := command.Typed(ctx, s.Call, func() (string, error) {
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [1-%d]", question, answers))
+	})
+	n, _ := strconv.Atoi(word)
+	if err == nil && (n < 1 || n > answers) {
+		err = fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+	}
+	return n - 1, err
 }
 
 // commandFor returns the command as it was typed, with the flags that give an answer.

@@ -158,7 +158,10 @@ func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) 
 		return err
 	}
 	src.Repo, src.inventory.Unattended = src.inventory.Repo, src.takesDefault()
-	return src.chooseTimeline(ctx, point.CheckDecided(ctx, src.Repo, src.Point))
+	if err := src.chooseTimeline(ctx, point.CheckDecided(ctx, src.Repo, src.Point)); err != nil {
+		return err
+	}
+	return src.chooseRevision(ctx)
 }
 
 // locate uses the identities that the command has read into its session.

@@ -63,17 +63,22 @@ func (j *job) findPoint(ctx context.Context) (Outcome, error) {
 	return Outcome{Point: text}, err
 }
 
-// DescribePoint returns an error if a restore point does not exist.
-func DescribePoint(ctx context.Context, s *command.Session, asked point.Point) (string, error) {
+// LocatePoint finds a restore point, and asks nothing.
+func LocatePoint(ctx context.Context, s *command.Session, asked point.Point) (*point.Located, error) {
 	identities, err := s.Identities()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	src, err := source.Choose(ctx, s, *source.Read(asked))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	at, err := point.Locate(ctx, src.Repo, src.Point, point.Options{Identities: identities})
+	return point.Locate(ctx, src.Repo, src.Point, point.Options{Identities: identities})
+}
+
+// DescribePoint returns an error if a restore point does not exist.
+func DescribePoint(ctx context.Context, s *command.Session, asked point.Point) (string, error) {
+	at, err := LocatePoint(ctx, s, asked)
 	if err != nil {
 		return "", err
 	}

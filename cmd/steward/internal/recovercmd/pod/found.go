@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	restorepoint "etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
@@ -50,6 +51,9 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 	case c.Timeline != "":
 		point = []string{"--timeline=" + c.Timeline}
 	}
+	if asked != nil && asked.OlderUsers {
+		point = append(point, command.AcceptUsersFlag)
+	}
 	wanted := fmt.Sprint(p.Store.Timeline, " ", p.Store.Revision, point)
 	if m.staged == wanted {
 		m.Note("steward: starting the restored data as a cluster of one")
@@ -70,6 +74,9 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 		return pendingError{"The restore is built. Asking all members again."}
 	}
 	next := command.AdviceFor(err)
+	if _, isOlder := errors.AsType[*restorepoint.OlderUsersError](err); isOlder {
+		next = adviseOlderUsers(m.etcd.name, c.Action)
+	}
 	if c.Action == incident.Restore {
 		next = hint.Join("; ", next, hint.F("for an earlier point: %s", shell().Recover(m.etcd.name, "--to-time", "TIME")))
 	}
@@ -79,6 +86,15 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 		return ctx.Err()
 	}
 	return cmp.Or(m.etcd.dropRequest(), m.restoreFailure)
+}
+
+// adviseOlderUsers says how a person accepts them. No request leads to a clone.
+func adviseOlderUsers(name string, a incident.Action) hint.Text {
+	const forGood = "set restore.accept_older_users: true in the configuration"
+	if a == incident.Clone {
+		return hint.Plain("to accept that, " + forGood)
+	}
+	return hint.F("to accept that once: %s; for every restore, %s", shell().Recover(name, command.AcceptUsersFlag), forGood)
 }
 
 // build restores a cluster of this member alone into the stage.

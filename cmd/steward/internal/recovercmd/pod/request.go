@@ -21,7 +21,9 @@ type request struct {
 	Gone   []string        `json:"gone,omitempty"`
 	Wiped  []string        `json:"wiped,omitempty"`
 	Use    string          `json:"use,omitempty"`
-	point  requestedPoint
+	// OlderUsers accepts them, if the restore point has any.
+	OlderUsers bool `json:"older_users,omitempty"`
+	point      requestedPoint
 }
 
 // A requestedPoint is an earlier restore point. Text describes the point, and Flags choose it.

@@ -1,0 +1,107 @@
+package point
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+// OlderUsersError says that users, roles or passwords were changed between a point's snapshot and the point.
+// The change log lacks them, so a restore brings the older ones back. Its exit code is fail.Unsafe. To continue,
+// repeat the call with a [UsersConsent].
+type OlderUsersError struct {
+	Snapshot object.SnapshotID
+	// Seen is when a recorder noticed the change; zero if that is unknown.
+	Seen time.Time
+	// Unprotected means that authentication was turned on, and is off in the snapshot.
+	Unprotected bool
+	// needsConsent is false if authentication was never on, or the change may well have followed the point.
+	needsConsent bool
+}
+
+func (e *OlderUsersError) Error() string {
+	when := "after snapshot " + string(e.Snapshot)
+	if !e.Seen.IsZero() {
+		when += ", by " + term.Time(e.Seen)
+	}
+	if e.Unprotected {
+		return fmt.Sprintf("authentication was turned on %s: restored to this point, etcd asks for no password", when)
+	}
+	return fmt.Sprintf("users, roles or passwords were changed %s: this restore point has the older ones", when)
+}
+
+// A UsersConsent returns nil if a restore may bring older users back, and otherwise the error of that restore.
+type UsersConsent func(context.Context, *OlderUsersError) error
+
+// AcceptOlderUsers is the consent of a caller that has decided, or whose result serves no clients.
+func AcceptOlderUsers(context.Context, *OlderUsersError) error { return nil }
+
+// RefuseOlderUsers is the default.
+func RefuseOlderUsers(_ context.Context, e *OlderUsersError) error {
+	return fail.Refused(e, "to restore all the same, add --accept-older-users, and then repeat the change in etcd")
+}
+
+// AskForUsers gets the consent that a restore of the point needs, as Choose does.
+func (l *Located) AskForUsers(ctx context.Context, consent UsersConsent) error {
+	switch {
+	case l.OlderUsers == nil || !l.OlderUsers.needsConsent:
+		return nil
+	case consent == nil:
+		return RefuseOlderUsers(ctx, l.OlderUsers)
+	}
+	return consent(ctx, l.OlderUsers)
+}
+
+// compareUsers sets OlderUsers, with a note.
+func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, recorded []marks.Recorded) error {
+	i := slices.IndexFunc(recorded, func(m marks.Recorded) bool { return m.Timeline == l.Timeline })
+	isSnapshotAlone := l.asked.ID != "" && l.asked.Revision == 0 && l.Snapshot.MadeFrom == nil
+	if i < 0 && len(l.segments) == 0 || isSnapshotAlone {
+		return nil
+	}
+	all, err := inv.UsersChanges(ctx, l.Timeline)
+	if err != nil {
+		return fmt.Errorf("read the changes of users: %w", err)
+	}
+	own := lineage.UsersOf(l.Snapshot)
+	later := slices.DeleteFunc(slices.Clone(all), func(c lineage.UsersChange) bool { return !c.Follows(own) })
+	older := &OlderUsersError{Snapshot: l.Snapshot.ID}
+	switch {
+	case len(later) > 0 && l.mayFollow(later[0]):
+		older.Seen = later[0].By.At
+		older.needsConsent = own.Enabled ||
+			slices.ContainsFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled })
+		older.Unprotected = !own.Enabled &&
+			slices.ContainsFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled && l.mayFollow(c) })
+	case len(later) > 0, i < 0, recorded[i].AuthRevision <= own.AuthRevision:
+		return nil
+	default: // the mark does not say when
+		marked, err := lineage.MarkedUsers(ctx, l.repo, l.Timeline)
+		isLast := l.Revision == l.Top && l.asked.Time.IsZero()
+		if err != nil || !marked.Follows(own) || !isLast && !l.Rebuilt() {
+			return err
+		}
+		older.needsConsent = own.Enabled && isLast
+	}
+	l.OlderUsers, l.Notes = older, append(l.Notes, older.Error())
+	return nil
+}
+
+// mayFollow reports whether the cluster may have had a change of users at the point.
+func (l *Located) mayFollow(c lineage.UsersChange) bool {
+	switch {
+	case l.Revision != c.After.Revision:
+		return l.Revision > c.After.Revision
+	case !l.asked.Time.IsZero():
+		return l.asked.Time.After(c.After.At)
+	}
+	return l.Revision == c.By.Revision || l.Revision == l.Top // no key has changed since
+}

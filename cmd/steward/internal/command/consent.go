@@ -1,0 +1,70 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
+
+// AcceptUsersFlag is what accepts a restore point with older users.
+const AcceptUsersFlag = "--accept-older-users"
+
+// ConsentToUsers is the [point.UsersConsent] of every command. --yes is no answer. A dry run changes nothing,
+// and only says what the real one will need.
+func (s *Session) ConsentToUsers(ctx context.Context, older *point.OlderUsersError) error {
+	switch {
+	case s.AcceptsOlderUsers() || slices.Contains(s.olderUsers, older.Snapshot):
+		return nil
+	case s.Flags.DryRun:
+		s.Note("without a terminal or with --yes, this restore needs %s", AcceptUsersFlag)
+	case !s.Interactive() || s.Flags.Yes:
+		return point.RefuseOlderUsers(ctx, older)
+	default:
+		s.Caution("%v", older)
+		if err := AskYes(ctx, s.Call, "Go on with the older users, and repeat the change in etcd afterwards?"); err != nil {
+			return err
+		}
+	}
+	s.olderUsers = append(s.olderUsers, older.Snapshot)
+	return nil
+}
+
+// AcceptsOlderUsers reports whether the flag or the setting has answered for all restore points.
+func (s *Session) AcceptsOlderUsers() bool {
+	return s.Flags.OlderUsers || s.Config.Restore.AcceptOlderUsers
+}
+
+// adviseAnswers returns a refusal of a restore point with this command for each answer, or else err. A step
+// leaves that to the command that was typed.
+func (c *Call) adviseAnswers(err error) error {
+	if c.Parent != nil {
+		return err
+	}
+	if _, isOlder := errors.AsType[*point.OlderUsersError](err); isOlder && c.spec.Uses&Restoring != 0 {
+		return fail.Hint(err, hint.F("to restore all the same, and repeat the change in etcd afterwards: {%s %s}",
+			c.Again(), AcceptUsersFlag))
+	}
+	undated, isUndated := errors.AsType[*cover.UndatedError](err)
+	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return isUndated && p.time.Equal(undated.At) })
+	if i < 0 || c.FlagName(&c.points[i].flags.Revision) == "" {
+		return err
+	}
+	o := c.points[i].flags
+	again := func(label string, rev object.Revision) []hint.Text {
+		flags := []string{c.FlagName(&o.Revision), fmt.Sprint(rev)}
+		if name := c.FlagName(&o.Timeline); name != "" { // another timeline may have that revision too
+			flags = append(flags, name, undated.Timeline.String())
+		}
+		return []hint.Text{hint.Plain(label), hint.F("  {%s %s}", c.Again(&o.Time, &o.Timeline), flags)}
+	}
+	return WithLines(fail.Hint(err, "type one of these"), slices.Concat(
+		[]hint.Text{hint.Plain("to see the changes between them:"), hint.F("  %s", undated.Changes())},
+		again("before those changes:", undated.Before), again("after them:", undated.After)))
+}

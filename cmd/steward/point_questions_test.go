@@ -1,0 +1,64 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/snapshot"
+	"etcd-steward/backup/store"
+	"etcd-steward/integration/forge"
+	"etcd-steward/integration/lab"
+	"etcd-steward/internal/probe"
+)
+
+// TestQuestionsAboutAPoint: at a terminal, a person chooses the revision of an undated time, and accepts older
+// users. --yes answers neither.
+func TestQuestionsAboutAPoint(t *testing.T) {
+	t.Parallel()
+	ctx, etcd, dir, stored := t.Context(), lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true}), t.TempDir(), t.TempDir()
+	id, cli := forge.Must(age.GenerateX25519Identity()), etcd.Client(t)
+	identity := filepath.Join(dir, "id")
+	if err := os.WriteFile(identity, []byte(id.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := narrowTerminal{t, []string{
+		"STEWARD_CONFIG=" + os.DevNull, "STEWARD_STORE=" + stored, "HOME=" + dir, "STATE_DIRECTORY=" + dir,
+		"CACHE_DIRECTORY=" + dir, "STEWARD_STATE=" + dir, "ETCDCTL_ENDPOINTS=" + etcd.Endpoint(0),
+		"STEWARD_IDENTITY=" + identity,
+	}}
+	forge.Must(cli.Put(ctx, "key", "old"))
+	n.types("backup", "create", "--recipient="+id.Recipient().String())
+	forge.Must(cli.Put(ctx, "key", "right"))
+	time.Sleep(1100 * time.Millisecond) // within a second, the snapshot would do
+	away := "--to-time=" + time.Now().Format(time.RFC3339Nano)
+	forge.Must(cli.UserAdd(ctx, "root", "secret"))
+	forge.Must(cli.UserGrantRole(ctx, "root", "root"))
+	last := forge.Must(cli.Put(ctx, "key", "ruined")).Header.Revision
+	forge.Must(cli.AuthEnable(ctx))
+	r := forge.Must(repo.Open(ctx, forge.Must(store.Open(ctx, store.Config{URL: "file://" + stored})), "main"))
+	access := probe.Access{Endpoints: []string{etcd.Endpoint(0)}, Username: "root", Password: "secret"}
+	recorder := forge.Must(recordtest.Start(record.Options{
+		Repo: r.Trusting(forge.Must(ownPolicy(dir))), Cluster: snapshot.Cluster{Access: access},
+		Recipients: []age.Recipient{id.Recipient()}, SpoolDir: t.TempDir(),
+	}))
+	if err := recorder.Wait(ctx, object.Revision(last)); err != nil {
+		t.Fatal(err)
+	}
+	if err := recorder.Stop(); err != nil {
+		t.Fatal(err)
+	}
+
+	restore := []string{"restore", "data-dir", "--single", "--data-dir", dir + "/new"}
+	n.shows(`hint: type one of these`, append(restore, away, "--yes")...)
+	n.shows(`--accept-older-users\n$`, append(restore, "--yes")...)
+	n.shows(`(?s)1\) revision 2, .*2\) revision 4, .*\[1-2\] 2\n.*older users.*\] y\n.*Restore into .*Start etcd with`,
+		append(restore, away)...)
+}
