@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -136,7 +137,14 @@ var goldenReaders = map[string]struct {
 		(.[0].file_time | startswith("2026-01-02"))`},
 	// Only earlier releases read that of an archive. integration/compat has the others.
 	"files/1": {func(g *golden) any { return g.unseal("files/1", new(any)) }, `.rank == "aside"`},
-	authority: {readAuthority, `. == "golden-ca"`},
+	// cmd/internal/backup/pruning has TestGoldenPolicy.
+	"policy/1":      {func(g *golden) any { return g.unseal("policy/1", new(any)) }, `.host == "m1" and .prunes`},
+	"index/1":       {readIndex, `. == {"with": "indexed", "without": "exit 3"}`},
+	"rolled-back/1": {readRollback, `. == {"with": "original", "without": "abandoned"}`},
+	// These are of the restore that was rolled back. integration/compat has those of a break.
+	"origin/1":   {func(g *golden) any { return g.unseal("origin/1", new(any)) }, `.after | endswith("-1")`},
+	"restored/1": {func(g *golden) any { return g.unseal("restored/1", new(any)) }, `.revision > 1e9`},
+	authority:    {readAuthority, `. == "golden-ca"`},
 }
 
 // revisionsWith returns the revisions at which the next snapshot would be compared with a kind of fact.
@@ -191,6 +199,30 @@ func readKeeps(g *golden) any {
 	return g.must(keep.InForce(g.t.Context(), g.openRepo("noted").Documents(), g.newest().ID.Time()))
 }
 
+// withAndWithout returns the newest value of /golden in a repository, before and after a file is removed.
+func withAndWithout(g *golden, store, file string) any {
+	get := func() string {
+		return g.run(`steward keys get /golden --print-value-only --trust "$(cat host)" --store "$PWD/$1" ||
+			printf 'exit %s' $?`, store)
+	}
+	with := get()
+	g.must(nil, os.Remove(file))
+	return map[string]string{"with": with, "without": get()}
+}
+
+// readIndex compares the index with its segments. It then damages one that the index lets a query skip.
+func readIndex(g *golden) any {
+	report := g.run(`steward backup verify --all --deep --trust "$(cat host)" --store "$PWD/indexed" 2>&1`)
+	if strings.Contains(report, "0-index") {
+		g.t.Errorf("the verification objects to the index:\n%s", report)
+	}
+	g.run(`segments=(indexed/main/*/changes/*/*.chg.zst.age)
+		shred --exact --iterations 1 "${segments[1]}"`) // the newest ones are always opened
+	return withAndWithout(g, "indexed", g.formats["index/1"])
+}
+
+func readRollback(g *golden) any { return withAndWithout(g, "abandoned", g.formats["rolled-back/1"]) }
+
 // authority stands for the objects in ca/, which have no format of steward's.
 const authority = "ca"
 
@@ -231,7 +263,8 @@ func openGolden(t *testing.T, archive string) *golden {
 			var head struct{ Format string }
 			err = json.Unmarshal([]byte(read(t, file)), &head)
 			g.formats[strings.TrimPrefix(head.Format, "etcd-steward/")] = file
-		case strings.HasSuffix(file, ".chg.zst.age") && strings.HasPrefix(file, g.dir+"/store/"):
+		case strings.HasSuffix(file, ".chg.zst.age") && strings.HasPrefix(file, g.dir+"/store/"),
+			strings.HasSuffix(file, ".idx.zst.age"):
 			magic, _, _ := bytes.Cut(g.segmentContent(file), []byte("\n"))
 			g.formats[strings.TrimPrefix(string(magic), "etcd-steward/")] = file
 		case strings.HasSuffix(file, "/ca.key.age"):

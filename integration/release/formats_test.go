@@ -26,12 +26,12 @@ var computedKinds = map[string]string{
 // inCompat are the formats that need a break, a copy or a long log. integration/compat has them: in the
 // repositories of TestHistories and TestNotes, and signers/2 as TestAdopt writes it.
 var inCompat = []string{
-	"accepted/1", "imported/1", "origin/1", "restored/1", "signers/2", "stray/1",
+	"accepted/1", "imported/1", "signers/2", "stray/1",
 	"summary/1", "copied/1", "doubts/1", "files/1",
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
-var unreleased = []string{"index/1", "policy/1", "rolled-back/1"}
+var unreleased []string
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{

@@ -37,6 +37,11 @@ import (
 // Since e2003568, noted has a kept backup, and they also have:
 //
 //	forked         a repository of another cluster, whose revision 4 is in a timeline and in its fork
+//
+// Since 6fd4f2e9, they also have:
+//
+//	indexed        a repository with an index; only its first segments change /golden, and the rest /other
+//	abandoned      a repository whose newest backup is of a restored cluster, whose restore was rolled back
 func unpackGolden(t *testing.T, archive string) *shell {
 	t.Helper()
 	needPrograms(t, "jq")

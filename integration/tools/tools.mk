@@ -63,7 +63,7 @@ bin/tools/golangci-lint: $(call source,golangci-lint)
 endif
 
 # The release that must be able to share a plan with this version. It needs the repository's history.
-PREVIOUS = e2003568
+PREVIOUS = 6fd4f2e9
 bin/tools/previous: $(T)/tools.mk
 	rm -rf $@ $@.src && mkdir -p $@.src && git archive $(PREVIOUS) | tar -x -C $@.src
 	$(MAKE) -C $@.src build VERSION=previous COMMIT=$(PREVIOUS) && mv $@.src/bin $@ && rm -rf $@.src
