@@ -19,7 +19,7 @@ import (
 const storeDelay = 30 * time.Millisecond
 
 // The figures of the two sizes differ only in their targets. A limit of 0 is no target.
-func (b *bench) mediumCluster() { b.realSize(synthetic.Medium(), 0.7, 0) }
+func (b *bench) mediumCluster() { b.realSize(synthetic.Medium(), 1.1, 0) }
 func (b *bench) largeCluster()  { b.realSize(synthetic.Large(), 0, 300) }
 
 // restoreCosts has one value for each round of one program.

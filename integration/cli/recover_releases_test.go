@@ -25,8 +25,8 @@ func TestRecoverBetweenReleases(t *testing.T) {
 			downgrade()
 			d.write(m1)
 			screen := strings.Join(strings.Fields(d.recovers(d.laptop, d.overSSH())), " ")
-			if strings.Contains(screen, "NOT CHECKED the control plane") == (name == "laptop") {
-				t.Errorf("the screen misstates what was checked: %s", screen)
+			if strings.Contains(screen, "NOT CHECKED the control plane") {
+				t.Errorf("both releases check the control plane, but the screen says: %s", screen)
 			}
 
 			d.loseData(m3)

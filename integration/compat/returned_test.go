@@ -13,7 +13,7 @@ import (
 )
 
 // returnOldDisk restores, stores a write of the restored cluster, and starts etcd on the disk from before.
-func (s site) returnOldDisk(t *testing.T) *lab.Cluster {
+func (s site) returnOldDisk(t *testing.T) {
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
 	identity := forge.Must(age.GenerateX25519Identity())
 	s.writeFile(t, "identity.txt", identity.String())
@@ -32,7 +32,6 @@ func (s site) returnOldDisk(t *testing.T) *lab.Cluster {
 	check(t, os.Rename(dir+".old", dir))
 	etcd.Restart(t, 0)
 	s.putAndBackUp(t, etcd, "returned")
-	return etcd
 }
 
 func (s site) putAndBackUp(t *testing.T, etcd *lab.Cluster, value string) {
@@ -41,32 +40,24 @@ func (s site) putAndBackUp(t *testing.T, etcd *lab.Cluster, value string) {
 	s.runSteward(t, "backup create")
 }
 
-// TestReturnedUnderPrevious: an upgrade raises no break for what the previous release has backed up.
-func TestReturnedUnderPrevious(t *testing.T) {
-	lab.Soak(t)
-	t.Parallel()
-	s := newReader(t)
-	etcd := site{lab.Tool(t, "previous/steward"), s.dir}.returnOldDisk(t)
-	s.expectExit(t, fail.OK, "returned", "keys get /a")
-	s.putAndBackUp(t, etcd, "upgraded")
-	s.expectExit(t, fail.OK, "", "backup create --fail-on-break")
-	s.expectExit(t, fail.OK, "upgraded", "keys get /a")
-}
-
-// TestReturnedBesidePrevious: both releases see the break that this one has noted, and its end.
+// TestReturnedBesidePrevious: both releases see the break that either has noted, and its end.
 func TestReturnedBesidePrevious(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
-	s := newReader(t)
-	s.returnOldDisk(t)
-	both := []site{s, {lab.Tool(t, "previous/steward"), s.dir}}
-	for _, by := range both {
-		by.expectExit(t, fail.Wanting, "history-break", "health")
-		by.expectExit(t, fail.OK, "restored", "keys get /a")
-	}
-	s.runSteward(t, "backup create --adopt")
-	for _, by := range both {
-		by.expectExit(t, fail.OK, "returned", "keys get /a")
-		by.expectExit(t, fail.OK, "", "backup verify --all")
+	for i, name := range []string{"noted by this release", "noted by the previous one"} {
+		t.Run(name, func(t *testing.T) {
+			s := newReader(t)
+			both := []site{s, {lab.Tool(t, "previous/steward"), s.dir}}
+			both[i].returnOldDisk(t)
+			for _, by := range both {
+				by.expectExit(t, fail.Wanting, "history-break", "health")
+				by.expectExit(t, fail.OK, "restored", "keys get /a")
+			}
+			s.runSteward(t, "backup create --adopt")
+			for _, by := range both {
+				by.expectExit(t, fail.OK, "returned", "keys get /a")
+				by.expectExit(t, fail.OK, "", "backup verify --all")
+			}
+		})
 	}
 }
