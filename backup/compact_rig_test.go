@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 )
@@ -96,7 +97,7 @@ func (w *recorded) restores(t *testing.T, version string, m *manifest.Manifest, 
 
 func reopened(t *testing.T, st store.Store) *repo.Repo {
 	t.Helper()
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

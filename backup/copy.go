@@ -31,7 +31,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// CopyOptions choose what is copied.
+// CopyOptions choose what is copied. Both repositories need a policy (repo.ErrNoPolicy).
 type CopyOptions struct {
 	From *repo.Repo
 	// To is the repository of the same cluster in another store. It may be empty.
@@ -151,6 +151,9 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 
 // compareStores lists both repositories, if one may be copied to the other.
 func (o *CopyOptions) compareStores(ctx context.Context) (*replica.Comparison, error) {
+	if err := errors.Join(o.From.CheckPolicy(), o.To.CheckPolicy()); err != nil {
+		return nil, err
+	}
 	listed, err := replica.Compare(ctx, o.From, o.To, o.Recent)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
@@ -38,7 +39,7 @@ func signing(t *testing.T, host string, others ...trust.Pin) (*trust.Policy, tru
 // manifest of another timeline and revision.
 func forge(t *testing.T, st store.Store, real *manifest.Manifest, line object.Timeline, rev object.Revision) {
 	t.Helper()
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

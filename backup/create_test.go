@@ -14,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -48,7 +49,7 @@ func (f failing) Put(ctx context.Context, key string, src store.Source, o store.
 
 func createOptions(t *testing.T, st store.Store, etcd *lab.Cluster) CreateOptions {
 	t.Helper()
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +138,7 @@ func TestCreateTwoAtOnce(t *testing.T) {
 		})
 	}
 	all.Wait()
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

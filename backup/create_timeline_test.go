@@ -95,7 +95,7 @@ func TestCutHistoryGrownPast(t *testing.T) {
 		if again := create(t, repos[i]); again.Timeline != m.Timeline {
 			t.Errorf("%s: the next one is on timeline %s, not %s", name, again.Timeline, m.Timeline)
 		}
-		repos[i].Repo.Trusting(nil)
+		repos[i].Repo.TrustingAnybody()
 		if got := valueAt(t, repos[i].Repo, id, point.Point{Revision: 60}); got != "new" {
 			t.Errorf("%s: revision 60 has %q", name, got)
 		}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -112,7 +113,7 @@ func TestEarlyUpload(t *testing.T) {
 				return nil
 			}}
 			o := createOptions(t, st, etcd)
-			if o.Repo, err = repo.Open(ctx, puts, c.name); err != nil {
+			if o.Repo, err = repotest.TrustingAnybody(repo.Open(ctx, puts, c.name)); err != nil {
 				t.Fatal(err)
 			}
 			if c.name != "small" {

@@ -28,7 +28,7 @@ func ExampleList() {
 		log.Fatal(err)
 	}
 
-	// Without a policy, anybody's backups are accepted. `steward config show` prints a master's pin.
+	// Only a repository with a policy hands out data. `steward config show` prints a master's pin.
 	pin, err := trust.ParsePin("m1 ed25519:sYErRNH3uR1iHl+BPzaicWkHr+QYhuOGWOaHaBcLioU=")
 	if err != nil {
 		log.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/prune"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
@@ -150,7 +151,7 @@ func mutate(rng *rand.Rand, good []byte) (bad []byte, what string) {
 }
 
 func (r *rig) verifyOptions(t *testing.T) verify.Options {
-	ro, err := repo.Open(t.Context(), readOnly{r.st}, "main")
+	ro, err := repotest.TrustingAnybody(repo.Open(t.Context(), readOnly{r.st}, "main"))
 	if err != nil {
 		return verify.Options{}
 	}
@@ -162,7 +163,7 @@ func (r *rig) verifyOptions(t *testing.T) verify.Options {
 
 // mustFind checks that the damage to key is found, and that a damaged backup cannot be exported.
 func (r *rig) mustFind(t *testing.T, key, what string) {
-	opened, err := repo.Open(t.Context(), readOnly{r.st}, "main")
+	opened, err := repotest.TrustingAnybody(repo.Open(t.Context(), readOnly{r.st}, "main"))
 	if key == "repository.json" {
 		if err == nil {
 			t.Errorf("a repository with a damaged identity was opened")

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -56,7 +57,7 @@ func newRecordedOn(t *testing.T, version string) *recorded {
 	if w.id, err = age.GenerateX25519Identity(); err != nil {
 		t.Fatal(err)
 	}
-	if w.repo, err = repo.Open(t.Context(), st, "main"); err != nil {
+	if w.repo, err = repotest.TrustingAnybody(repo.Open(t.Context(), st, "main")); err != nil {
 		t.Fatal(err)
 	}
 	w.record(t)

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 )
@@ -59,7 +60,7 @@ func newRig(t testing.TB) *rig {
 
 func (r *rig) open(t testing.TB) *repo.Repo {
 	t.Helper()
-	opened, err := repo.Open(t.Context(), r.st, "main")
+	opened, err := repotest.TrustingAnybody(repo.Open(t.Context(), r.st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 )
@@ -62,7 +63,7 @@ func TestVerifyMarks(t *testing.T) {
 	if err != nil || !ok || !v.OK || v.Level != marks.LevelDatabase || v.Host != "h" {
 		t.Errorf("the mark: %+v, %v, %v", v, ok, err)
 	}
-	if o.Repo, err = repo.Open(t.Context(), readOnly{r.st}, "main"); err != nil {
+	if o.Repo, err = repotest.TrustingAnybody(repo.Open(t.Context(), readOnly{r.st}, "main")); err != nil {
 		t.Fatal(err)
 	}
 	rep, err := verify.Run(t.Context(), o)
@@ -133,7 +134,7 @@ var errAny = errors.New("any")
 func (r *rig) silent(t *testing.T) *repo.Repo {
 	t.Helper()
 	st := &switched{Store: r.st}
-	opened, err := repo.Open(t.Context(), st, "main")
+	opened, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

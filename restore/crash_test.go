@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
@@ -47,7 +48,7 @@ func crashChild() {
 	if err != nil {
 		panic(err)
 	}
-	r, err := repo.Open(ctx, st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(ctx, st, "main"))
 	if err != nil {
 		panic(err)
 	}

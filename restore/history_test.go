@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -32,7 +33,7 @@ func TestForgedHistory(t *testing.T) {
 		ring := &trust.Ring{}
 		ring.AddOwn(trust.Pin{Host: "own", Key: own.Key()})
 		ring.Add(trust.Pin{Host: "m1", Key: m1.Key()}, trust.Host)
-		r, err := repo.Open(t.Context(), st, "main")
+		r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -168,7 +169,7 @@ func openRepo(t *testing.T, cfg store.Config) *repo.Repo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

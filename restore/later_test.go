@@ -73,7 +73,7 @@ func TestBumpAfterListing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, st := t.Context(), &listCounter{Store: repotest.StoreOf(t)}
-				r := forge.Must(repo.Open(ctx, st, "main"))
+				r := forge.Must(repotest.TrustingAnybody(repo.Open(ctx, st, "main")))
 				m, data := repotest.NewManifest(chosen, 50, time.Now().Add(-time.Hour))
 				m.Object.Recipients, m.Object.Key = nil, object.DataKey(chosen, 50, m.ID, false)
 				m.Object.Blocks[0].Size, m.Object.Blocks[0].SHA256 = m.Object.Size, m.Object.SHA256

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/faults"
@@ -115,13 +116,13 @@ func TestStoreDiesMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var away atomic.Bool
-	r, err := repo.Open(t.Context(),
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(),
 		faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
 			if away.Load() && strings.Contains(key, ".chg.") {
 				return faults.Dead(op, key)
 			}
 			return nil
-		}}), "main")
+		}}), "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

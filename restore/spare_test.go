@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/forge"
@@ -38,7 +39,7 @@ func TestSpare(t *testing.T) {
 	})
 	prepare := func(rev int64, s *Spare) *Plan {
 		o := w.options(t, point.Point{Revision: object.Revision(rev)})
-		o.Repo, o.Spare = forge.Must(repo.Open(ctx, counted, w.repo.Cluster())), s
+		o.Repo, o.Spare = forge.Must(repotest.TrustingAnybody(repo.Open(ctx, counted, w.repo.Cluster()))), s
 		o.InitialClusterToken, o.Clone = "same", true
 		o.InitialCluster, o.Single, o.InitialAdvertisePeerURLs = "", true, []string{"http://127.0.0.1:1"}
 		return forge.Must(Prepare(ctx, o))

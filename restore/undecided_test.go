@@ -35,7 +35,7 @@ func TestUndecided(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, at, to := t.Context(), time.Now().Add(-time.Hour), filepath.Join(t.TempDir(), "new")
-			r := forge.Must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+			r := forge.Must(repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main")))
 			forge.Must(0, r.AddSuccessor(ctx, repo.Successor{
 				ClusterID: restored.Cluster, Timeline: old, Revision: 40, NewRevision: 1000, Restored: at,
 			}))
@@ -74,7 +74,7 @@ func TestUndecided(t *testing.T) {
 // TestFirstMark: until a recorder's mark has a time, its segments show that it is at work.
 func TestFirstMark(t *testing.T) {
 	ctx, now := t.Context(), time.Now()
-	r := forge.Must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	r := forge.Must(repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main")))
 	old := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 	restored := object.Timeline{Cluster: repotest.ClusterB, Cut: 1}
 	repotest.TakeBackup(t, r, old, 50, now.Add(-time.Hour))

@@ -34,7 +34,7 @@ func TestMeasure(t *testing.T) {
 	st, dir := repotest.FileStore(t)
 	host := repotest.NewHost(t, "m1")
 	first := must(repo.Open(ctx, st, "main")).Trusting(host.Policy(host))
-	second := must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	second := must(repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main")))
 	if err := first.Admit(ctx, line.Cluster, time.Now()); err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/faults"
 )
@@ -59,7 +60,7 @@ func TestAhead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := repo.Open(t.Context(), faults.Wrap(st, hooks), "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), faults.Wrap(st, hooks), "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	livesnapshot "etcd-steward/backup/snapshot"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
@@ -30,7 +31,7 @@ func TestRecorded(t *testing.T) {
 	c := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
 	cli := c.Client(t)
 	s := newShelf(t)
-	r, err := repo.Open(t.Context(), s.repo.Store(), "recorded")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), s.repo.Store(), "recorded"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -122,7 +122,11 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 
 // prepareTarget checks the options, and prepares To. It returns the catalog of From.
 func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
-	switch {
+	switch err := errors.Join(r.From.CheckPolicy(), r.To.CheckPolicy()); {
+	case err != nil:
+		return nil, err
+	case r.To.Trust() == nil || r.To.Trust().Signer == nil:
+		return nil, fail.New(fail.Usage, errors.New("rekey needs a Signer in the target's policy"), "")
 	case len(r.Recipients) == 0:
 		return nil, fail.New(fail.Usage, errors.New("rekey needs recipients: it cannot remove encryption"),
 			"pass the new public keys: --recipient age1...")

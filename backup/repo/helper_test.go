@@ -12,7 +12,7 @@ func openRepo(t testing.TB, st store.Store) *Repo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r
+	return r.TrustingAnybody()
 }
 
 func catalog(t testing.TB, r *Repo) *Catalog {

@@ -12,7 +12,6 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/adoption"
 	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
@@ -24,12 +23,16 @@ type Repo struct {
 	docs  *sealed.Documents
 	owner *owner
 
+	trustsAnybody bool
+
 	adoptedSnapshots, adoptedSegments *adoption.Index
 }
 
 // Open opens a repository and reads its identity, if there is one. It refuses (fail.Unsafe) a repository of a
 // newer format. If the identity exists but cannot be used, Open returns the repository with an
 // [*IdentityError]: its backups can still be read.
+//
+// The repository hands out no data until you call [Repo.Trusting] or [Repo.TrustingAnybody].
 //
 // The store may also be the cluster's repository itself, unless that contains another one of this name.
 func Open(ctx context.Context, st store.Store, cluster string) (*Repo, error) {
@@ -67,23 +70,15 @@ func OpenLater(st store.Store, cluster string) (*Repo, error) {
 		return nil, fail.New(fail.Usage, err,
 			"name it with --cluster, or clusters[].name in the configuration")
 	}
-	docs := &sealed.Documents{Store: scoped{st: st, prefix: cluster + "/"}, Cluster: cluster}
-	return &Repo{
+	docs := &sealed.Documents{Cluster: cluster}
+	r := &Repo{
 		docs: docs, whole: st, owner: &owner{docs: docs},
 		adoptedSnapshots: adoption.NewIndex(docs, adoption.Snapshots),
 		adoptedSegments:  adoption.NewIndex(docs, adoption.Segments),
-	}, nil
+	}
+	docs.Store = guarded{scoped{st: st, prefix: cluster + "/"}, r}
+	return r, nil
 }
-
-// Trusting makes the repository sign what it writes, and refuse what it reads and p does not accept. It must
-// be called before the repository is shared. A repository without a policy signs and refuses nothing.
-func (r *Repo) Trusting(p *trust.Policy) *Repo {
-	r.docs.Trust = p
-	return r
-}
-
-// Trust returns the policy of Trusting; nil if there is none.
-func (r *Repo) Trust() *trust.Policy { return r.docs.Trust }
 
 // Documents returns the repository's sealed documents.
 func (r *Repo) Documents() *sealed.Documents { return r.docs }
@@ -138,7 +133,8 @@ func nextDirectory(ctx context.Context, st store.Store, after string) (string, e
 	return "", nil
 }
 
-// Store returns the store with keys relative to the repository, as in manifests, catalogs and leases.
+// Store returns the store with keys relative to the repository, as in manifests, catalogs and leases. It
+// refuses to read data without a policy (ErrNoPolicy).
 func (r *Repo) Store() store.Store { return r.docs.Store }
 
 // Cluster returns the name under which the cluster's backups are kept.

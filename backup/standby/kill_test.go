@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/crash"
@@ -37,7 +38,7 @@ func TestKilledChild(t *testing.T) {
 		}
 	}()
 	must(standby.Update(t.Context(), standby.Options{
-		Dir: j.Dir, Repo: must(repo.Open(t.Context(), st, "main")),
+		Dir: j.Dir, Repo: must(repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))),
 		Identities: []age.Identity{must(age.ParseX25519Identity(j.Identity))},
 	}))
 }

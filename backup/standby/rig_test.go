@@ -57,7 +57,7 @@ func newRigOn(t *testing.T, version string) *rig {
 	st, dir := repotest.FileStore(t)
 	id := must(age.GenerateX25519Identity())
 	r := &rig{t: t, storeDir: dir, cli: etcd.Client(t), Options: standby.Options{
-		Dir: filepath.Join(t.TempDir(), "standby"), Repo: must(repo.Open(t.Context(), st, "main")),
+		Dir: filepath.Join(t.TempDir(), "standby"), Repo: must(repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))),
 		Identities: []age.Identity{id},
 	}}
 	cluster := snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints(), Timeout: time.Minute}}

@@ -66,7 +66,7 @@ func TestImported(t *testing.T) {
 	if err := errors.Join(f.Close(), stream.Close()); err != nil {
 		t.Fatal(err)
 	}
-	r.Repo = must(repo.Open(t.Context(), repotest.StoreOf(t), "main")) // beside backups, no file is the default
+	r.Repo = must(repotest.TrustingAnybody(repo.Open(t.Context(), repotest.StoreOf(t), "main"))) // beside backups, no file is the default
 	m := must(backup.Import(t.Context(), backup.ImportOptions{
 		Repo: r.Repo, File: file, Recipients: r.create.Spool.Recipients, Scratch: t.TempDir(), Host: "h",
 	}))

@@ -11,8 +11,8 @@ import (
 // ErrUntrusted is returned for an object that is not used because of who signed it.
 var ErrUntrusted = errors.New("not trusted")
 
-// Policy is the key with which a program signs, and the keys that it accepts. A nil Policy signs and refuses
-// nothing.
+// Policy is the key with which a program signs, and the keys that it accepts. A nil Policy signs nothing and
+// accepts every signature. A repository hands out data with it only after repo.Repo.TrustingAnybody.
 type Policy struct {
 	// Signer returns this machine's key, which it creates at the first call if necessary.
 	Signer func() (*Signer, error)

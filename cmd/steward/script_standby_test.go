@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -22,7 +23,7 @@ func cmdStandby(ts *testscript.TestScript, neg bool, args []string) {
 	st, err := store.Open(ctx, store.Config{URL: ts.Getenv("STEWARD_STORE")})
 	ts.Check(err)
 	o := standby.Options{Dir: ts.MkAbs(args[0])}
-	o.Repo, err = repo.Open(ctx, st, "main")
+	o.Repo, err = repotest.TrustingAnybody(repo.Open(ctx, st, "main"))
 	ts.Check(err)
 	o.Identities, err = envelope.LoadIdentities(ts.MkAbs("id.txt"))
 	ts.Check(err)

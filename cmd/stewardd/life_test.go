@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/provider"
@@ -147,7 +148,7 @@ func openRepoAt(t *testing.T, cfg store.Config) *repo.Repo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 )
@@ -356,7 +357,7 @@ func (r *rig) repo(prefix string) *repo.Repo {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	rp, err := repo.Open(r.t.Context(), st, "main")
+	rp, err := repotest.TrustingAnybody(repo.Open(r.t.Context(), st, "main"))
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/changes/record/recordtest"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -98,7 +99,7 @@ func (r *rig) startProver(b *bench) *recordtest.Recorder {
 	if err != nil {
 		b.Fatalf("%v", err)
 	}
-	rp, err := repo.Open(b.Context(), st, "bench")
+	rp, err := repotest.TrustingAnybody(repo.Open(b.Context(), st, "bench"))
 	to, keyErr := envelope.ParseRecipients([]string{r.recipient})
 	if err = errors.Join(err, keyErr); err != nil {
 		b.Fatalf("%v", err)

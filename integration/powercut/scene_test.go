@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/guest/writelog"
 )
@@ -178,7 +179,7 @@ func (s *scene) repositoryOf(all objects) *repo.Repo {
 			panic(err)
 		}
 	}
-	return must(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster))
+	return must(repotest.TrustingAnybody(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster)))
 }
 
 func (s *scene) locate(r *repo.Repo, p point.Point) (*point.Located, error) {

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -191,7 +192,7 @@ func checkBackups(s *scene) (string, error) {
 		snapshot.CleanSpool(spool)); err != nil { // as steward and stewardd do
 		return "", err
 	}
-	r, err := repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster)
+	r, err := repotest.TrustingAnybody(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster))
 	if err == nil {
 		err = s.site.createBackup(s.ctx, r, spool)
 	}

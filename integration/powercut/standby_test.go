@@ -29,7 +29,7 @@ func stageName(i int) string { return fmt.Sprint("stage", i) }
 // prepareStages records a history, and stores each stage of it in S3.
 func (r *rig) prepareStages(t *testing.T) {
 	ctx, st := t.Context(), repotest.StoreOf(t)
-	to := must(repo.Open(ctx, st, cluster))
+	to := must(repotest.TrustingAnybody(repo.Open(ctx, st, cluster)))
 	for i, next := range stagePlan {
 		if next.snapshot {
 			if err := r.site.createBackup(ctx, to, t.TempDir()); err != nil {
@@ -64,7 +64,7 @@ func updateStandby(w *worker) error {
 		w.beginStep(stageName(i))
 		o := standby.Options{
 			Dir: guestDisk + "/standby", Identities: w.Site.identities(),
-			Repo: must(repo.Open(w.ctx, w.Site.openStore(w.ctx, stageName(i)), cluster)),
+			Repo: must(repotest.TrustingAnybody(repo.Open(w.ctx, w.Site.openStore(w.ctx, stageName(i)), cluster))),
 		}
 		if next.move {
 			if err := moveStandby(w, o); err != nil {

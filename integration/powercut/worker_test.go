@@ -19,6 +19,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 )
 
@@ -196,7 +197,7 @@ type markedStore struct {
 
 func (w *worker) openMarked() (*repo.Repo, *markedStore) {
 	st := &markedStore{Store: w.Site.openStore(w.ctx, w.Store), w: w}
-	return must(repo.Open(w.ctx, st, cluster)), st
+	return must(repotest.TrustingAnybody(repo.Open(w.ctx, st, cluster))), st
 }
 
 func (s *markedStore) Put(ctx context.Context, key string, src store.Source, o store.PutOptions) (

@@ -30,7 +30,6 @@ import (
 	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/repo/sealed"
-	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/keep"
@@ -307,13 +306,9 @@ func (g *golden) nameOf(format string) string {
 func (g *golden) openRepo(dir string) *repo.Repo {
 	pin, err := trust.ParsePin(g.text("host"))
 	g.must(nil, err)
-	st, err := store.Open(g.t.Context(), store.Config{URL: g.dir + "/" + dir})
-	g.must(nil, err)
-	r, err := repo.Open(g.t.Context(), st, "main")
-	g.must(nil, err)
 	policy := &trust.Policy{Ring: &trust.Ring{}}
 	policy.Ring.Add(pin, trust.Host|trust.Verifier)
-	return r.Trusting(policy)
+	return g.openBare(dir).Trusting(policy)
 }
 
 func (g *golden) identities() []age.Identity {

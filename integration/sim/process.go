@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 )
 
 // A process is a daemon or a command on a host. It can be killed at every message to or from the store.
@@ -38,7 +39,7 @@ func (w *world) runProcess(ctx context.Context, h *host, name string, main func(
 		log: slog.New(w.Log).With("process", name),
 	}
 	check(os.MkdirAll(p.dir, 0o700))
-	p.repo = must(repo.OpenLater(w.bucket.Client(p.carry), clusterName))
+	p.repo = must(repotest.TrustingAnybody(repo.OpenLater(w.bucket.Client(p.carry), clusterName)))
 	ctx, p.cancel = context.WithCancel(ctx)
 	defer p.cancel()
 	main(ctx, p)

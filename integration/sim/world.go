@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/sim/memstore"
 )
@@ -131,7 +132,7 @@ func newWorld(o Options) *world {
 		Seed: o.Seed, Attempts: 1 + w.random.IntN(3), IgnoreConditions: !w.conditions,
 		Skew: w.between(-skew, skew), Written: w.noteWritten, Deleted: w.noteDeleted,
 	})
-	w.observer = must(repo.OpenLater(w.bucket.Direct(), clusterName))
+	w.observer = must(repotest.TrustingAnybody(repo.OpenLater(w.bucket.Direct(), clusterName)))
 	w.etcd, w.backups, w.plans = newEtcd(w), newBackupModel(w), &planModel{w: w}
 	w.calm()
 	return w

@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/crash"
@@ -137,7 +138,7 @@ func openRepo(t *testing.T, dir string) *repo.Repo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := repo.Open(t.Context(), st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {
 		t.Fatal(err)
 	}

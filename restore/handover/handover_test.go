@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
@@ -45,7 +46,7 @@ func TestCodeOpensNoBackup(t *testing.T) {
 	}
 	st, err := store.Open(ctx, store.Config{URL: "file://" + t.TempDir()})
 	check(err)
-	r, err := repo.Open(ctx, st, "main")
+	r, err := repotest.TrustingAnybody(repo.Open(ctx, st, "main"))
 	check(err)
 	p, err := plan.New(plan.Plan{
 		Kind: "test", Cluster: "1", Made: time.Now(), Steps: []plan.Step{{

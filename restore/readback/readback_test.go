@@ -50,7 +50,7 @@ func backUp(t *testing.T, etcd *lab.Cluster) *repo.Repo {
 	for i := range 5 {
 		must(cli.Put(ctx, fmt.Sprint("large", i), strings.Repeat("x", 1<<20)))
 	}
-	r := must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	r := must(repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main")))
 	must(backup.Create(ctx, backup.CreateOptions{
 		Repo: r, Host: "h", Cluster: snapshot.Cluster{Access: accessTo(etcd)}, Unencrypted: true,
 		Spool: snapshot.SpoolOptions{Dir: t.TempDir()},

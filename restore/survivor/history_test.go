@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -94,7 +95,7 @@ func TestCompare(t *testing.T) {
 	c.WaitHealthy(t)
 	st, err := store.Open(t.Context(), store.Config{URL: "file://" + t.TempDir()})
 	must(t, err)
-	stored, err := repo.Open(t.Context(), st, "main")
+	stored, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	must(t, err)
 	id, err := age.GenerateX25519Identity()
 	must(t, err)

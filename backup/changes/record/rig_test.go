@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/faults"
@@ -59,7 +60,7 @@ func newRig(t *testing.T, o lab.EtcdOptions) *rig {
 		}
 		return nil
 	}})
-	if r.repo, err = repo.Open(t.Context(), wrapped, "test"); err != nil {
+	if r.repo, err = repotest.TrustingAnybody(repo.Open(t.Context(), wrapped, "test")); err != nil {
 		t.Fatal(err)
 	}
 	return r

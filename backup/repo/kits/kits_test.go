@@ -211,7 +211,7 @@ func TestCopyDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	var reported []string
-	n, err := open(t, from, nil).CopyTo(t.Context(), open(t, repotest.StoreOf(t), m1.Policy()),
+	n, err := open(t, from, m1.Policy()).CopyTo(t.Context(), open(t, repotest.StoreOf(t), m1.Policy()),
 		func(key string, _ error) { reported = append(reported, key) })
 	if err != nil || n != 1 || len(reported) != 1 || !strings.Contains(reported[0], "/m1/") {
 		t.Errorf("copied %d kits, reported %v: %v", n, reported, err)

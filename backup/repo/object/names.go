@@ -25,6 +25,10 @@ const (
 	dayLayout          = "2006-01-02"
 )
 
+// IsDataKey reports whether a key is that of a snapshot's data, a segment, an index or a node kit's data,
+// also below damaged/. Only those are compressed.
+func IsDataKey(key string) bool { return strings.HasSuffix(strings.TrimSuffix(key, ".age"), ".zst") }
+
 // DataKey returns the name of a snapshot's data object.
 func DataKey(t Timeline, r Revision, id SnapshotID, encrypted bool) string {
 	key := snapshotStem(t, r, id) + ".db.zst"

@@ -192,6 +192,18 @@ func (h Host) Policy(others ...Host) *trust.Policy {
 	return &trust.Policy{Signer: func() (*trust.Signer, error) { return h.Signer, nil }, Ring: ring}
 }
 
+// TrustingAnybody wraps repo.Open for a test that is not about signatures. It is generic because the tests of
+// package repo import this one.
+func TrustingAnybody[R interface {
+	comparable
+	TrustingAnybody() R
+}](r R, err error) (R, error) {
+	if r != *new(R) {
+		r.TrustingAnybody()
+	}
+	return r, err
+}
+
 // StoreOf returns a store in a temporary directory.
 func StoreOf(t testing.TB) store.Store {
 	st, _ := FileStore(t)

@@ -51,7 +51,7 @@ func (s *copiedSite) check(err error) {
 }
 
 func (s *copiedSite) open(m *meter.Meter) *repo.Repo {
-	return forge.Must(repo.Open(s.Context(), m.Open(s), "main"))
+	return forge.Must(repotest.TrustingAnybody(repo.Open(s.Context(), m.Open(s), "main")))
 }
 
 func (s *copiedSite) segments(m *meter.Meter) []string {

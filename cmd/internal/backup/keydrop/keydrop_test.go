@@ -30,7 +30,7 @@ func TestFind(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r, err := repo.Open(ctx, repotest.StoreOf(t), "main")
+	r, err := repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main"))
 	check(err)
 	cli, cluster := etcd.Client(t), snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}}
 	backUp := func() {

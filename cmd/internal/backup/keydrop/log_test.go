@@ -109,7 +109,7 @@ func TestNamesLikeEvents(t *testing.T) {
 			return nil
 		}
 		counted := faults.Wrap(repotest.StoreOf(t), faults.Hooks{Before: count})
-		l := &countedLog{t: t, repo: forge.Must(repo.Open(ctx, counted, "main")), counts: []Count{{1, 0}}, named: round > 0}
+		l := &countedLog{t: t, repo: forge.Must(repotest.TrustingAnybody(repo.Open(ctx, counted, "main"))), counts: []Count{{1, 0}}, named: round > 0}
 		l.snapshot()
 		for _, phase := range []struct{ growth, length int64 }{
 			{1, 60}, {0, 10 + rng.Int64N(200)}, {-1, 20 + rng.Int64N(40)}, {0, rng.Int64N(200)},

@@ -64,7 +64,7 @@ func newRecorded(t *testing.T, version string) recorded {
 	ctx := t.Context()
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: true})
 	st, dir := repotest.FileStore(t)
-	r, cli, id := must(repo.Open(ctx, st, "main")), etcd.Client(t), must(age.GenerateX25519Identity())
+	r, cli, id := must(repotest.TrustingAnybody(repo.Open(ctx, st, "main"))), etcd.Client(t), must(age.GenerateX25519Identity())
 	cluster := snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}}
 	to := []age.Recipient{id.Recipient()}
 	lab.Fill(t, cli, lab.FillOptions{Keys: 5010, ValueSize: 20})
@@ -230,7 +230,7 @@ func TestStoreDown(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
 	cfg := s3.StoreConfig()
 	cfg.S3.Attempts = 1
-	r := must(repo.Open(ctx, must(store.Open(ctx, cfg)), "main"))
+	r := must(repotest.TrustingAnybody(repo.Open(ctx, must(store.Open(ctx, cfg)), "main")))
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
 	must(backup.Create(ctx, backup.CreateOptions{
 		Repo: r, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}}, Host: "m1",

@@ -97,7 +97,7 @@ func newProduction(t *testing.T) *production {
 func (p *production) drill(t *testing.T, program string, keys rehearse.Keys) (res Result, notes string) {
 	t.Helper()
 	ctx := t.Context()
-	r := must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	r := must(repotest.TrustingAnybody(repo.Open(ctx, repotest.StoreOf(t), "main")))
 	must(backup.Create(ctx, backup.CreateOptions{
 		Repo: r, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: p.Etcd.Endpoints()}}, Host: "m1",
 		Unencrypted: true, Spool: snapshot.SpoolOptions{Dir: t.TempDir()},

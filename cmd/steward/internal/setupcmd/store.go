@@ -21,7 +21,9 @@ import (
 
 // openAnswered opens the repository as the daemon will, before any file is written.
 func (u *setupRun) openAnswered(ctx context.Context) (err error) {
-	u.repo, err = u.openCluster(ctx, u.answers.Cluster)
+	if u.repo, err = u.openCluster(ctx, u.answers.Cluster); u.repo != nil {
+		u.repo.TrustingAnybody() // testReading fetches one byte and discards it, before any key is known
+	}
 	return err
 }
 
