@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"time"
 
@@ -30,6 +31,20 @@ func (p *Plane) newService(t lab.T, name string) *service {
 		}
 	})
 	return s
+}
+
+// Logged returns the lines in which the controller manager, the scheduler and kwok mention a text, or have
+// ended.
+func (p *Plane) Logged(text string) string {
+	var found strings.Builder
+	for _, s := range []*service{p.ControllerManager.service, p.Scheduler.service, p.Kubelets.kwok} {
+		for line := range strings.Lines((&lab.Process{Log: s.Log}).Tail(4 << 20)) {
+			if strings.Contains(line, text) || strings.HasPrefix(line, "--- ") {
+				found.WriteString(s.name + ": " + line)
+			}
+		}
+	}
+	return found.String()
 }
 
 // Running reports whether the component was started and not killed since.

@@ -61,6 +61,13 @@ func (a *app) manifests() string { return a.dir + "/" + a.name + ".yaml" }
 
 // settle waits until the workloads that exist have all their pods, and no others.
 func (a *app) settle() {
+	settled := false
+	defer func() {
+		if !settled { // these show whether a pod lacks its volume, its node or its kubelet
+			applyTry(a.rig, a.expand("kubectl describe -n NAME pods,pvc; kubectl describe nodes"))
+			a.t.Log(a.Logged(a.name))
+		}
+	}()
 	controlplane.Eventually(a.t, "the pods of "+a.name+" run", func() error {
 		want := 0
 		for _, kind := range []string{"deployments", "statefulsets"} {
@@ -84,6 +91,7 @@ func (a *app) settle() {
 		}
 		return nil
 	})
+	settled = true
 }
 
 // content returns what the app consists of, by the names that steward prints. A workload includes the images
