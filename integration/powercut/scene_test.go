@@ -20,7 +20,6 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/guest/writelog"
 )
@@ -179,7 +178,7 @@ func (s *scene) repositoryOf(all objects) *repo.Repo {
 			panic(err)
 		}
 	}
-	return must(repotest.TrustingAnybody(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster)))
+	return must(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster)).TrustingAnybody()
 }
 
 func (s *scene) locate(r *repo.Repo, p point.Point) (*point.Located, error) {

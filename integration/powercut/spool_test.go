@@ -192,7 +192,8 @@ func checkBackups(s *scene) (string, error) {
 		snapshot.CleanSpool(spool)); err != nil { // as steward and stewardd do
 		return "", err
 	}
-	r, err := repotest.TrustingAnybody(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster))
+	st := must(store.Open(s.ctx, store.Config{URL: dir}))
+	r, err := repotest.TrustingAnybody(repo.Open(s.ctx, st, cluster))
 	if err == nil {
 		err = s.site.createBackup(s.ctx, r, spool)
 	}

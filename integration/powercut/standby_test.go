@@ -64,7 +64,7 @@ func updateStandby(w *worker) error {
 		w.beginStep(stageName(i))
 		o := standby.Options{
 			Dir: guestDisk + "/standby", Identities: w.Site.identities(),
-			Repo: must(repotest.TrustingAnybody(repo.Open(w.ctx, w.Site.openStore(w.ctx, stageName(i)), cluster))),
+			Repo: must(repo.Open(w.ctx, w.Site.openStore(w.ctx, stageName(i)), cluster)).TrustingAnybody(),
 		}
 		if next.move {
 			if err := moveStandby(w, o); err != nil {

@@ -74,7 +74,8 @@ var waysToData = map[string]func(r reader) error{
 		return closed(changes.OpenSegment(r.Context(), r.from, r.segment, r.ids))
 	},
 	"rebuild.FromRepo": func(r reader) error {
-		return errorOf(rebuild.Marks(r.Context(), rebuild.FromRepo(r.from, []object.Segment{r.segment}, r.ids)))
+		segments := rebuild.FromRepo(r.from, []object.Segment{r.segment}, r.ids)
+		return errorOf(rebuild.Marks(r.Context(), segments))
 	},
 	"scratch.CheckObject": func(r reader) error { return scratch.CheckObject(r.Context(), r.from, r.snapshot, nil) },
 	"Kits.Open": func(r reader) error {
@@ -97,7 +98,8 @@ var waysToData = map[string]func(r reader) error{
 	},
 	"backup.OpenView": func(r reader) error { return closed(backup.OpenView(r.Context(), r.snapshot, r.view())) },
 	"backup.History": func(r reader) error {
-		span, err := point.LocateSpan(r.Context(), r.from, point.Point{}, point.Point{}, point.Options{Identities: r.ids})
+		span, err := point.LocateSpan(r.Context(), r.from, point.Point{}, point.Point{},
+			point.Options{Identities: r.ids})
 		if err != nil {
 			return err
 		}
@@ -110,8 +112,8 @@ var waysToData = map[string]func(r reader) error{
 	},
 	"backup.Compact": func(r reader) error {
 		return errorOf(backup.Compact(r.Context(), backup.CompactOptions{
-			Repo: r.from, Identities: r.ids, Recipients: []age.Recipient{r.ids[0].(*age.X25519Identity).Recipient()},
-			Scratch: r.TempDir(), Host: "reader",
+			Repo: r.from, Identities: r.ids, Scratch: r.TempDir(), Host: "reader",
+			Recipients: []age.Recipient{r.ids[0].(*age.X25519Identity).Recipient()},
 		}))
 	},
 	"backup.Copy": func(r reader) error {

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 )
@@ -21,7 +22,7 @@ func TestS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.repo, err = repo.Open(t.Context(), st, "test"); err != nil {
+	if r.repo, err = repotest.TrustingAnybody(repo.Open(t.Context(), st, "test")); err != nil {
 		t.Fatal(err)
 	}
 	o := r.options()
