@@ -178,7 +178,7 @@ func (s *scene) repositoryOf(all objects) *repo.Repo {
 			panic(err)
 		}
 	}
-	return must(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster))
+	return must(repo.Open(s.ctx, must(store.Open(s.ctx, store.Config{URL: dir})), cluster)).TrustingAnybody()
 }
 
 func (s *scene) locate(r *repo.Repo, p point.Point) (*point.Located, error) {
