@@ -50,6 +50,7 @@ type Config struct {
 	withoutBackups string
 	azureSecret    secret   // see Options.AzureSecret
 	unused         []string // see [credential.Facts]
+	configured     configuredEncryption
 }
 
 // pageSettings configure the status page.

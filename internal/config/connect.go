@@ -80,9 +80,8 @@ func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Co
 	return store.Config{URL: url, S3: s}, nil
 }
 
-// Recipients returns the public keys that can decrypt backups. It returns none without an error only for
-// encryption: {none: true}.
-func (c *Config) Recipients() ([]age.Recipient, error) {
+// effectiveRecipients is Recipients for any store.
+func (c *Config) effectiveRecipients() ([]age.Recipient, error) {
 	e := c.Encryption
 	if e.None {
 		return nil, nil

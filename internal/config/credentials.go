@@ -50,12 +50,18 @@ var credentialNames = map[string]string{ //nolint:gosec // names, not values
 // so that commands on a master reach the store as the daemon does.
 const credentialsDir = "/etc/steward/credentials" //nolint:gosec // a directory, no credential
 
+// credentialsDirectory returns systemd's directory, or else steward's own.
+func (r *resolver) credentialsDirectory() (dir string, own bool) {
+	if dir, _ = r.lookup("CREDENTIALS_DIRECTORY"); dir != "" {
+		return dir, false
+	}
+	return filepath.Join(r.opts.Root, credentialsDir), true
+}
+
 // applyCredentials sets missing file fields to systemd's credentials.
 func (r *resolver) applyCredentials() {
-	dir, _ := r.lookup("CREDENTIALS_DIRECTORY")
-	own := dir == ""
+	dir, own := r.credentialsDirectory()
 	if own {
-		dir = filepath.Join(r.opts.Root, credentialsDir)
 		if _, err := os.ReadDir(dir); err != nil {
 			return
 		}

@@ -25,10 +25,10 @@ func ExampleKeys(c *Config) (fields []string) {
 	isExample := func(r age.Recipient) bool { return fmt.Sprint(r) == exampleRecipient }
 	listed := *c
 	listed.Encryption.RecipientsFile = ""
-	own, _ := listed.Recipients()
+	own, _ := listed.effectiveRecipients()
 	var all []age.Recipient
 	if !input.IsPipe(c.Encryption.RecipientsFile) { // which can be read only once
-		all, _ = c.Recipients() // a backup reports an unreadable file
+		all, _ = c.effectiveRecipients() // a backup reports an unreadable file
 	}
 	switch {
 	case slices.ContainsFunc(own, isExample):

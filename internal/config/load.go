@@ -66,6 +66,8 @@ type Options struct {
 	AsksOnce bool
 	// CheckEtcdLater leaves errors in the settings of a connection to [Cluster.Etcd].
 	CheckEtcdLater bool
+	// Rewrites is set by a caller that writes the flags into the file, and so can change the recipients.
+	Rewrites bool
 	// Root is the root directory for detection instead of /.
 	Root string
 	// LookupEnv replaces os.LookupEnv.
@@ -200,6 +202,7 @@ func (r *resolver) fillDefaults() error {
 		}
 	}
 	r.nameCopies()
+	r.rememberEncryption()
 	flags, named, err := r.divertFlags()
 	if err != nil {
 		return err
@@ -216,6 +219,7 @@ func (r *resolver) fillDefaults() error {
 	}
 	r.respell()
 	r.dropS3()
+	r.dropRecipients()
 	r.settleAzure("azure", &r.Azure)
 	for i, cp := range r.Copies {
 		r.settleAzure(cp.at+".azure", &r.Copies[i].Azure)

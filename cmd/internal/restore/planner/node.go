@@ -7,6 +7,7 @@ package planner
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"filippo.io/age"
@@ -150,7 +151,8 @@ func (n *Node) offlineSite() (*act.Site, error) {
 // encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
 // configured here: that must not stop a restore. It returns them if they are used.
 func (n *Node) encryptAsBefore(before []string) []string {
-	if _, err := n.Settings().Recipients(); err == nil || len(before) == 0 {
+	_, err := n.Settings().Recipients()
+	if err == nil || len(before) == 0 || errors.Is(err, config.ErrRecipientsLeftOut) {
 		return nil
 	}
 	n.Note("no recipients are configured: new backups are encrypted like the restored one")

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
@@ -159,6 +160,9 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 
 // checkMachine wants no open plan, and an etcd that a plan can stop and start. An empty master gets one.
 func (r *Restoration) checkMachine(ctx context.Context) (err error) {
+	if _, err := r.Settings().Recipients(); errors.Is(err, config.ErrRecipientsLeftOut) {
+		return err // the restore ends with a backup
+	}
 	if r.Plans, err = r.openPlans(ctx); err != nil {
 		return err
 	}

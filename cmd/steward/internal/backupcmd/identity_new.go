@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -66,8 +67,16 @@ func identityNew(_ context.Context, c *command.Call) error {
 		return err
 	}
 	c.Note("wrote the secret key to %s", file)
+	cfg, err := c.ResolveConfig()
+	if err != nil { // an identity needs no configuration: the next command reports an invalid one
+		cfg = nil
+	} else if e := cfg.Encryption; e.None || len(e.Recipients) > 0 || e.RecipientsFile != "" {
+		c.Note("keep a copy away from etcd and the store")
+		c.Note("it opens no backups, unless you add its public key to encryption.recipients")
+		return nil
+	}
 	c.Note("no backup can be restored without it: keep a copy away from etcd and the store")
-	command.NoteCommands(c, "to take an encrypted backup", firstBackupCommands(c, out.Recipient)...)
+	command.NoteCommands(c, "to take an encrypted backup", firstBackupCommands(c, cfg, out.Recipient)...)
 	return nil
 }
 
@@ -91,10 +100,9 @@ func writeIdentity(file string, id *age.X25519Identity) error {
 }
 
 // firstBackupCommands returns the commands that take a backup for a new recipient.
-func firstBackupCommands(c *command.Call, recipient string) (commands []hint.Text) {
+func firstBackupCommands(c *command.Call, cfg *config.Config, recipient string) (commands []hint.Text) {
 	var args []string
-	// An identity needs no configuration: the next command reports an invalid one.
-	if cfg, err := c.ResolveConfig(); err == nil {
+	if cfg != nil {
 		c.Configured = &command.Session{Call: c, Config: cfg}
 		if cfg.Store == "" {
 			commands = append(commands, command.MkdirHint(command.ExampleStore))

@@ -40,7 +40,11 @@ func (o *rekeyOptions) run(ctx context.Context, s *command.Session) (err error) 
 		return s.Usage("missing flag: --to URL (stored objects are never changed, so rekey writes new ones)")
 	}
 	job := rekey.Options{Progress: s.Bars.Update}
-	if job.Recipients, err = s.Config.Recipients(); err != nil {
+	to, _, err := o.to.settings(s)
+	if err != nil {
+		return err
+	}
+	if job.Recipients, err = s.Config.RecipientsIn(to); err != nil {
 		return err
 	}
 	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {

@@ -25,22 +25,19 @@ func (t *targetStore) flags() []*command.Flag {
 	}
 }
 
-// openRepository opens the cluster's repository in the target. A URL gets the settings of the store in use
-// unless another server is named.
-func (t *targetStore) openRepository(ctx context.Context, s *command.Session, from *repo.Repo) (
-	*repo.Repo, error,
-) {
-	source, err := s.Config.StoreConfig()
-	if err != nil {
-		return nil, err
+// settings returns those of the target, and of the store in use. A URL gets the latter unless another server
+// is named.
+func (t *targetStore) settings(s *command.Session) (sc, source store.Config, err error) {
+	if source, err = s.Config.StoreConfig(); err != nil {
+		return sc, source, err
 	}
 	sc, named, err := s.Config.Stores().NamedStore(t.url)
 	if err != nil {
-		return nil, err
+		return sc, source, err
 	}
 	if !named {
 		if sc.URL, err = s.Config.Stores().Absolute(t.url); err != nil {
-			return nil, s.Usage("--to: %v", err)
+			return sc, source, s.Usage("--to: %v", err)
 		}
 		if !s.Given(&t.endpoint, &t.profile) && ability.OfURL(sc.URL).Settings == ability.S3 {
 			sc.S3 = source.S3
@@ -48,12 +45,12 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 	}
 	if ability.OfURL(sc.URL).Settings == ability.Azure {
 		if s.Given(&t.endpoint, &t.region, &t.caFile, &t.profile) {
-			return nil, s.Usage("the --to-s3 flags do not apply to %s", sc.URL)
+			return sc, source, s.Usage("the --to-s3 flags do not apply to %s", sc.URL)
 		}
 		if cfg := *s.Config; !named {
 			cfg.Store = sc.URL
 			if sc, err = cfg.StoreConfig(); err != nil {
-				return nil, err
+				return sc, source, err
 			}
 		}
 	}
@@ -70,6 +67,17 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 		}
 	}
 	sc.S3.Endpoint = address.ServerURL(sc.S3.Endpoint)
+	return sc, source, nil
+}
+
+// openRepository opens the cluster's repository in the target.
+func (t *targetStore) openRepository(ctx context.Context, s *command.Session, from *repo.Repo) (
+	*repo.Repo, error,
+) {
+	sc, source, err := t.settings(s)
+	if err != nil {
+		return nil, err
+	}
 	st, err := store.Open(ctx, sc)
 	if err != nil {
 		return nil, fmt.Errorf("--to: %w", err)

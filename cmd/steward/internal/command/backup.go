@@ -62,7 +62,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		Unencrypted: s.Config.Encryption.None, Host: Hostname(),
 	}
 	if o.Spool.Recipients, err = s.Config.Recipients(); err != nil {
-		return o, err
+		return o, s.adviseRecipients(err) // some callers print it as a warning
 	}
 	if o.Spool.Dir, err = s.SpoolDir(); err != nil {
 		return o, err

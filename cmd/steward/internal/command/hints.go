@@ -138,6 +138,7 @@ func (c *Call) completeError(err error) error {
 	if err == nil {
 		return nil
 	}
+	err = c.adviseRecipients(err)
 	if long, ok := errors.AsType[*longHintError](err); ok {
 		for i, line := range long.lines {
 			long.lines[i] = c.Complete(line)

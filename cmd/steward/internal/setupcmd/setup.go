@@ -62,6 +62,7 @@ signed are ignored. docs/start/install.md has the details.`,
 		Verbatim:  true, // it would make a flag of another run permanent
 		Changes:   command.ChangesSystem,
 		OnlyShows: func(*command.Call) bool { return o.card },
+		Configure: func(_ *command.Call, c *config.Options) { c.Rewrites = true },
 		RunBare:   o.run,
 	}
 }
