@@ -91,7 +91,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	}
 	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
 		Identities: o.Identities, Now: begun,
-		Whole: true,
+		Whole: true, KeepSnapshot: true, // the new snapshot must not have older users than the last one
 	})
 	if err != nil {
 		return nil, err

@@ -125,7 +125,7 @@ func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *s
 	m := l.Snapshot
 	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),
 		false); err != nil {
-		return wantingSnapshot(ctx, err, "by its ID")
+		return l.ExplainLocked(wantingSnapshot(ctx, err, "by its ID"))
 	}
 	if err := scratch.CheckTrailer(ctx, m, s.File.Name()); err != nil {
 		return wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "by its ID")

@@ -110,7 +110,7 @@ func (p *Plan) otherSnapshot(ctx context.Context, l *point.Located) (object.Snap
 			return e.Timeline != l.Timeline || slices.Contains(bad, e.ID)
 		})
 		other, err := point.Locate(ctx, r, point.Point{Revision: l.Revision, Timeline: l.Timeline},
-			point.Options{Catalog: c})
+			point.Options{Catalog: c, Identities: p.options.Identities})
 		if err != nil {
 			return "", false
 		}

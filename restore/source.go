@@ -81,7 +81,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 func (p *Plan) tryObjects(ctx context.Context, l *point.Located) error {
 	err := p.tryIdentities(ctx, l.Snapshot)
 	if err != nil {
-		return p.explainDamage(ctx, l, err)
+		return l.ExplainLocked(p.explainDamage(ctx, l, err))
 	}
 	return p.trySegments(ctx, l)
 }

@@ -261,7 +261,7 @@ func (l *locator) located(p cover.Plan) *Located {
 	out := &Located{
 		reader:   l.reader,
 		Timeline: p.Timeline, Revision: p.Revision, Snapshot: l.manifests[p.Snapshot.ID],
-		Segments: p.Segments, Unreadable: l.bad,
+		Segments: p.Segments, Unreadable: l.bad, manifests: l.manifests,
 		Notes: l.notes, snaps: l.snaps, segments: object.OnTimeline(l.catalog.Segments, p.Timeline),
 	}
 	if w, ok := LastWindow(l.windows, p.Timeline); ok {

@@ -79,7 +79,7 @@ func (l *Located) Materialise(ctx context.Context, o MaterialiseOptions) (res *r
 		}
 	}()
 	if err := l.fetch(ctx, f, o); err != nil {
-		return nil, damage.Wanting(ctx, err)
+		return nil, l.ExplainLocked(damage.Wanting(ctx, err))
 	}
 	if res, err = l.Forward(ctx, o); err != nil {
 		return nil, err

@@ -52,6 +52,9 @@ type Options struct {
 	// Whole makes every unreadable segment at the end of the log an error. By default, only those of trusted
 	// hosts are, as the others may be garbage.
 	Whole bool
+	// KeepSnapshot keeps a snapshot that the identities do not open. By default, an older one replaces it if
+	// that leads to the same revision, unless Point.ID names it.
+	KeepSnapshot bool
 }
 
 // Located is a restore point with the objects that lead to it. They are known from names and manifests alone,
@@ -93,6 +96,9 @@ type Located struct {
 	settled  bool
 	joined   bool      // CheckJoin has passed
 	disputes []dispute // decided by Settle
+
+	manifests map[object.SnapshotID]*manifest.Manifest // of snaps
+	unlocking unlocking
 }
 
 // A File is a restore point that was named by its path.
@@ -191,6 +197,9 @@ func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, inv *invent
 		return nil, traces{}, err
 	}
 	out, err := l.locate(ctx)
+	if err == nil {
+		out, err = l.avoidLocked(ctx, out)
+	}
 	return out, l.traces(), err
 }
 

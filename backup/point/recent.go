@@ -1,6 +1,7 @@
 package point
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -30,7 +31,7 @@ func LocateListed(ctx context.Context, r *repo.Repo, p Point, o Options) (*Locat
 }
 
 func (l *Located) lowestNeeded() object.Revision {
-	return min(l.Revision, l.Snapshot.Database.Revision)
+	return min(l.Revision, cmp.Or(l.unlocking.base, l.Snapshot.Database.Revision))
 }
 
 // restsOnListed reports whether a wrong summary in the catalog cannot have influenced the point.

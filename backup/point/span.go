@@ -34,7 +34,7 @@ type Span struct {
 	Segments []object.Segment `json:"-"`
 	// Until is the time up to which changes are stored, if the span ends with the newest point.
 	Until time.Time `json:"-"`
-	// Notes are those of the point at its end.
+	// Notes are those of the point at its end, and name a snapshot that was passed over.
 	Notes []string `json:"-"`
 
 	reader
@@ -134,14 +134,12 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 	if err := l.readManifests(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.unfoldSpanEdges(ctx, end, first); err != nil {
-		return nil, err
-	}
-	s, err := l.span(end, first)
+	s, err := l.unlockedSpan(ctx, end, first)
 	if err != nil {
 		return nil, err
 	}
-	s.reader, s.Current, s.all, s.Notes = end.reader, end.Current, end.segments, end.Notes
+	s.reader, s.Current, s.all = end.reader, end.Current, end.segments
+	s.Notes = slices.Concat(end.Notes, s.Notes)
 	s.begin, s.end = begin, end
 	if until.isNewest() && until.ID == "" {
 		s.Until = end.AsOf

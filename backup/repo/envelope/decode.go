@@ -124,6 +124,20 @@ func HoldsRecipient(recipients []string, identities []age.Identity) bool {
 	})
 }
 
+// KnowRecipients reports whether all identities know their recipients, so that HoldsRecipient tells whether
+// they open an object. Those of plugins, and keys that were handed over, do not.
+func KnowRecipients(identities []age.Identity) bool {
+	return !slices.ContainsFunc(identities, func(id age.Identity) bool {
+		switch id := id.(type) {
+		case *age.X25519Identity, *age.HybridIdentity:
+			return false
+		case *FileKeys:
+			return len(id.identities) == 0 || !KnowRecipients(id.identities)
+		}
+		return true
+	})
+}
+
 // split cuts the stream into the frames of the manifest, which are decoded in parallel.
 func (d *decoding) split(ctx context.Context, plain io.Reader) error {
 	for i, b := range d.o.Blocks {

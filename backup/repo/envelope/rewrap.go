@@ -13,12 +13,12 @@ import (
 	"filippo.io/age"
 )
 
-// headerMax bounds the header of an object: more than a hundred hybrid recipients fit.
-const headerMax = 256 << 10
+// HeaderMax bounds the header of an object: more than a hundred hybrid recipients fit.
+const HeaderMax = 256 << 10
 
 // SplitHeader returns the age header of an object, and a reader of the payload after it.
 func SplitHeader(r io.Reader) (header []byte, payload io.Reader, err error) {
-	head, err := io.ReadAll(io.LimitReader(r, headerMax))
+	head, err := io.ReadAll(io.LimitReader(r, HeaderMax))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -23,7 +23,7 @@ import (
 // OpenNewest proves that identities decrypt the newest backup, and the first and the last segment that follow
 // it. It reads only their beginnings, and writes nothing. If no identity matches, the error is fail.Wanting.
 func OpenNewest(ctx context.Context, r *repo.Repo, ids []age.Identity) (*manifest.Manifest, error) {
-	l, err := point.Locate(ctx, r, point.Point{}, point.Options{Identities: ids})
+	l, err := point.Locate(ctx, r, point.Point{}, point.Options{Identities: ids, KeepSnapshot: true})
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,11 @@ func (l *look) readStore(ctx context.Context) examiner.StoreFacts {
 	if facts.Point == nil {
 		return facts
 	}
-	s.Recipients = facts.Point.Snapshot.Object.Recipients
+	// An older snapshot stands in only together with the log, which has the recipients of new backups.
+	s.Recipients = slices.DeleteFunc(facts.Point.Recipients(), func(key string) bool {
+		return !slices.Contains(facts.Point.Snapshot.Object.Recipients, key) &&
+			len(s.NewRecipients) > 0 && !slices.Contains(s.NewRecipients, key)
+	})
 	data, err := facts.Repo.Data(ctx, facts.Point.Snapshot, 0, 1)
 	s.WriteOnly = errors.Is(err, store.Denied)
 	if err == nil {
