@@ -207,7 +207,10 @@ func (u *undoing) judgeAnswer(prefix string, args []string, code fail.Code, answ
 }
 
 // recordChanges does what stewardd does every ten seconds.
-func (u *undoing) recordChanges() {
+func (u *undoing) recordChanges() { u.check(u.startRecorder().Stop()) }
+
+// startRecorder returns once all changes so far are stored.
+func (u *undoing) startRecorder() *recordtest.Recorder {
 	ctx := u.t.Context()
 	policy, err := ownPolicy(filepath.Join(u.dir, "state"))
 	u.check(err)
@@ -224,17 +227,18 @@ func (u *undoing) recordChanges() {
 	})
 	u.check(err)
 	u.check(rec.Wait(ctx, newest))
-	u.check(rec.Stop())
+	return rec
 }
 
-// A cue calls a function when `keys apply` has named its target.
+// A cue calls a function when `keys apply` prints a line with some beginning.
 type cue struct {
+	line string
 	said bytes.Buffer
 	act  func()
 }
 
 func (c *cue) Write(line []byte) (int, error) {
-	if bytes.HasPrefix(line, []byte("to the cluster at")) {
+	if bytes.HasPrefix(line, []byte(c.line)) {
 		c.act()
 	}
 	return c.said.Write(line)
@@ -243,7 +247,7 @@ func (c *cue) Write(line []byte) (int, error) {
 func (u *undoing) steward(ctx context.Context, meanwhile func(), args ...string,
 ) (_ fail.Code, stdout, stderr string) {
 	var answer bytes.Buffer
-	notes := &cue{act: meanwhile}
+	notes := &cue{line: "to the cluster at", act: meanwhile}
 	o := confined()
 	o.Stdin, o.Stdout, o.Stderr = strings.NewReader(""), &answer, notes
 	code := app.Tree(o).Run(ctx, args...)

@@ -172,7 +172,7 @@ func readSafety(g *golden) any {
 	for _, e := range c.Backups() {
 		m, err := r.Manifest(ctx, e)
 		g.must(nil, err)
-		all = append(all, g.must(safety.Is(ctx, r, m)))
+		all = append(all, g.must(safety.RoleOf(ctx, r, m)) == safety.Before)
 	}
 	return all
 }

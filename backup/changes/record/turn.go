@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/wait"
 )
 
 // turnKey is the lease that spares daemons the double work. Losing it does no harm: segments may overlap.
-const turnKey = "coordination/recorder.json"
+const turnKey = marks.RecorderLease
 
 // renewAhead is how long before its end the turn is renewed. Each renewal leaves a version in the bucket.
 const renewAhead = 10 * time.Second

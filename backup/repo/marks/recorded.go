@@ -53,6 +53,9 @@ type RecordedGap struct {
 	Final bool `json:"final,omitempty"`
 }
 
+// RecorderLease is held by the recorder that has the turn.
+const RecorderLease = object.CoordinationPrefix + "recorder.json"
+
 // RecordedPrefix has the recorders' marks.
 const (
 	RecordedPrefix = object.CoordinationPrefix + "recorded/"

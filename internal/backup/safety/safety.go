@@ -1,8 +1,10 @@
 // Package safety recognizes safety backups: those that a command takes before it overwrites keys with earlier
-// values. Such a backup has the very state that a person wants to be rid of.
+// values. Such a backup has the very state that a person wants to be rid of. The backup that ends the undo
+// still has all that was not repaired yet, so it is recognized too.
 package safety
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,21 +29,33 @@ func noteKey(id object.SnapshotID) string {
 	return object.CoordinationPrefix + "history/" + string(id) + "." + kind + ".json"
 }
 
+// A note names the safety backup: the backup of its key, or the one that this follows.
 type note struct {
 	Snapshot object.SnapshotID `json:"snapshot"`
 }
 
-// Marking returns the same repository, in which each new backup becomes a safety backup. The note is stored
-// before the manifest, so no crash leaves an unmarked one. A note that fails stops no backup, and is passed
-// to warn.
-func Marking(r *repo.Repo, warn func(error)) *repo.Repo {
-	return repo.Through(r, &markingStore{Store: r.Store(), docs: r.Documents(), warn: warn})
+// A Role is what a backup is to an undo.
+type Role int
+
+// The roles.
+const (
+	None   Role = iota // no undo has taken it
+	Before             // a safety backup
+	After              // it follows a safety backup, and has the repair
+)
+
+// Marking returns the same repository, in which each new backup becomes a safety backup, or follows the one
+// that is named. The note is stored before the manifest, so no crash leaves an unmarked one. A note that
+// fails stops no backup, and is passed to warn.
+func Marking(r *repo.Repo, follows object.SnapshotID, warn func(error)) *repo.Repo {
+	return repo.Through(r, &markingStore{Store: r.Store(), docs: r.Documents(), follows: follows, warn: warn})
 }
 
 type markingStore struct {
 	store.Store
-	docs *sealed.Documents
-	warn func(error)
+	docs    *sealed.Documents
+	follows object.SnapshotID
+	warn    func(error)
 }
 
 // Unwrap lets package store see what kind of store it is.
@@ -58,7 +72,7 @@ func (s *markingStore) Put(ctx context.Context, key string, src store.Source, o 
 }
 
 func (s *markingStore) putNote(ctx context.Context, id object.SnapshotID) {
-	doc, err := s.docs.Seal(noteKey(id), kind, format, note{id})
+	doc, err := s.docs.Seal(noteKey(id), kind, format, note{cmp.Or(s.follows, id)})
 	if err == nil {
 		_, err = s.docs.Write(ctx, noteKey(id), doc, store.PutOptions{})
 	}
@@ -67,18 +81,32 @@ func (s *markingStore) putNote(ctx context.Context, id object.SnapshotID) {
 	}
 }
 
-// Is reports whether a backup is a safety backup. Documents that are damaged, withheld or not signed by a
-// host that counts are no evidence.
-func Is(ctx context.Context, r *repo.Repo, m *manifest.Manifest) (bool, error) {
-	docs := r.Documents()
-	marked, err := attests(ctx, docs, noteKey(m.ID), func(doc []byte) bool {
-		var n note
-		return sealed.Unseal(kind, format, doc, &n) == nil && n.Snapshot == m.ID
-	})
-	if marked || err != nil {
-		return marked, err
+// RoleOf returns the role of a backup. Documents that are damaged, withheld or not signed by a host that
+// counts are no evidence.
+func RoleOf(ctx context.Context, r *repo.Repo, m *manifest.Manifest) (Role, error) {
+	role, err := NotedRole(ctx, r, m.ID)
+	if role != None || err != nil {
+		return role, err
 	}
-	return isAudited(ctx, docs, m)
+	if audited, err := isAudited(ctx, r.Documents(), m); !audited {
+		return None, err
+	}
+	return Before, nil
+}
+
+// NotedRole is RoleOf in one request, without the safety backups of 0.4.0.
+func NotedRole(ctx context.Context, r *repo.Repo, id object.SnapshotID) (Role, error) {
+	var n note
+	marked, err := attests(ctx, r.Documents(), noteKey(id), func(doc []byte) bool {
+		return sealed.Unseal(kind, format, doc, &n) == nil
+	})
+	switch {
+	case !marked:
+		return None, err
+	case n.Snapshot == id:
+		return Before, nil
+	}
+	return After, nil
 }
 
 // auditedNext is how many commands may have ended between the beginning of a backup and the end of the run

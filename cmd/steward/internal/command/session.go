@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -35,6 +36,8 @@ type Session struct {
 	Vouched []trust.Pin
 	// TypedIdentities spare a person a second question.
 	TypedIdentities []age.Identity
+
+	safety *manifest.Manifest // the safety backup that this run has taken
 }
 
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,

@@ -39,7 +39,8 @@ func applyCommand() *command.Spec {
 		Help:  "Shows what it will write, and asks. By default it only creates the keys that are missing.",
 		Details: `The keys are those of a restore point, by default the newest. Keys that have another value now stay as
 they are, unless you pass --overwrite. Those that the point lacks stay, unless you pass --prune. Both take a
-safety backup first. Later runs use that backup only if --id names it. Keys with a lease are left out. At the
+safety backup first, and a second backup at the end unless stewardd stores the repair. Later runs use those
+backups only if --id names them. Keys with a lease are left out. At the
 end, the cluster is compared with the restore point. If a client has changed a key meanwhile, its change
 stays, and the exit code is 3. After an interruption, the same command finishes the work.
 docs/restore/keys.md explains it.`,
@@ -69,6 +70,8 @@ type applyRun struct {
 	Resumed  bool           `json:"resumed"`
 	// Backup is the one that was taken before anything was overwritten or deleted.
 	Backup string `json:"backup,omitempty"`
+	// RepairBackup was taken afterwards, since no recorder had stored the repair.
+	RepairBackup object.SnapshotID `json:"repair_backup,omitempty"`
 	*putback.Outcome
 
 	session *command.Session
@@ -82,8 +85,6 @@ type applyRun struct {
 	isRepeat bool
 	// isNewest is set if nobody has chosen the point.
 	isNewest bool
-	// backupIsDefault is set if a restore without a point would now use Backup.
-	backupIsDefault bool
 	// previewed are the lists that are already on the screen.
 	previewed []keyList
 	// The running cluster.
@@ -180,22 +181,16 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("take a safety backup: %w", err)
 	}
-	err = r.execute(ctx)
-	if r.backupIsDefault {
-		s.Note("warning: a plain restore now defaults to backup %s, which has the state before this run; "+
-			"that ends when stewardd records this run, or once all keys are repaired, with: %s", r.Backup, hint.F("{steward backup create %s}",
-			s.RepeatEach(&s.Flags.Recipients, &s.Flags.NoEncryption)))
-	}
-	return err
+	return r.execute(ctx)
 }
 
 // finishIdle ends a run that has nothing to write.
 func (r *applyRun) finishIdle(ctx context.Context) error {
 	r.DryRun = r.session.Flags.DryRun
-	err := r.answer()
 	if r.Resumed && !r.DryRun {
-		return errors.Join(err, r.journal.Finish(r.Measured))
+		return r.finish(ctx)
 	}
+	err := errors.Join(r.storeRepair(ctx), r.answer())
 	isNewestSnapshot := r.given.file.Name == "" && command.BackupID(r.given.point.ID) == point.Newest
 	if err == nil && (r.isNewest || isNewestSnapshot) {
 		return r.explainIdleRun(ctx)
@@ -215,20 +210,32 @@ func (r *applyRun) backUp(ctx context.Context) error {
 			r.Compared, r.cluster), hint.F("repeat the command once all members agree: {steward health}"))
 	}
 	r.Backup = string(m.ID)
-	if s.NoStore() {
-		return nil
-	}
-	r.backupIsDefault = mayBeNewest(ctx, s, m.ID)
 	return nil
 }
 
-func mayBeNewest(ctx context.Context, s *command.Session, id object.SnapshotID) bool {
-	r, err := s.Silent().Repository(ctx)
-	if err != nil {
-		return true
+// storeRepair does nothing for a command that takes no safety backups.
+func (r *applyRun) storeRepair(ctx context.Context) (err error) {
+	if r.DryRun || !r.job.Overwrite && !r.job.Prune {
+		return nil
 	}
-	newest, err := command.NewestManifest(ctx, r)
-	return err != nil || newest.ID == id
+	repair := command.Repair{Again: r.repeatCommand(), Now: func(ctx context.Context) (uint64, int64, error) {
+		ctx, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+		defer cancel()
+		return r.job.Now(ctx)
+	}}
+	if r.Resumed {
+		repair.Resumed = r.journal.Began
+	}
+	r.RepairBackup, err = r.session.StoreRepair(ctx, repair)
+	return err
+}
+
+// finish leaves the journal open until the repair is stored, so that a repeat resumes with that.
+func (r *applyRun) finish(ctx context.Context) error {
+	if err := r.storeRepair(ctx); err != nil {
+		return errors.Join(err, r.journal.Save(), r.answer())
+	}
+	return errors.Join(r.journal.Finish(r.Measured), r.answer())
 }
 
 func (r *applyRun) execute(ctx context.Context) error {
@@ -239,7 +246,7 @@ func (r *applyRun) execute(ctx context.Context) error {
 	r.DryRun = false
 	r.Outcome, err = r.job.Run(ctx, r.journal.Advance)
 	if err == nil {
-		return errors.Join(r.journal.Finish(r.Measured), r.answer())
+		return r.finish(ctx)
 	}
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace):
@@ -253,5 +260,5 @@ func (r *applyRun) execute(ctx context.Context) error {
 	}
 	r.session.Note("at least %s changed; to finish: %s", term.Counted(r.Writes(), "key was", "keys were"),
 		r.repeatCommand())
-	return errors.Join(err, r.journal.Save())
+	return errors.Join(err, r.journal.Save(), r.storeRepair(ctx))
 }

@@ -106,6 +106,8 @@ type applyRun struct {
 	// Deletions were about to take a volume. SafetyBackup was taken before one was cancelled.
 	Deletions    []*apply.Deletion `json:"deletions_under_way,omitempty"`
 	SafetyBackup string            `json:"safety_backup,omitempty"`
+	// RepairBackup was taken afterwards, since no recorder had stored the repair.
+	RepairBackup string `json:"repair_backup,omitempty"`
 
 	call  *command.Call
 	given *applyOptions
@@ -137,6 +139,9 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
 	o.plan.OnlyMissing = o.plan.OnlyMissing || o.plan.Undo
 	r := &applyRun{call: s.Call, given: o, DryRun: true, shown: map[*apply.Item]string{}}
 	if err := r.makePlan(ctx, s, queries, types); err != nil {
+		if r.SafetyBackup != "" {
+			err = errors.Join(err, r.storeRepair(ctx, s))
+		}
 		return err
 	}
 	if o.cancel && r.Deletions == nil && len(r.With(apply.Blocked)) > 0 {
@@ -144,7 +149,7 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	err = r.proceed(ctx)
 	r.noteOthers()
-	err = r.reportRemaining(err)
+	err = errors.Join(r.reportRemaining(err), r.storeRepair(ctx, s))
 	if s.JSON() {
 		err = errors.Join(err, s.Answer(r, nil))
 	}

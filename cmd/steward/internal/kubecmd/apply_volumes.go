@@ -121,6 +121,27 @@ func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Session, all 
 	return failed
 }
 
+// storeRepair is for every undo that can cancel a deletion: a repeat finds that deletion gone.
+func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
+	if !r.given.plan.Undo || s.Flags.DryRun || !s.Flags.Yes && !s.Interactive() {
+		return nil
+	}
+	now := func(ctx context.Context) (cluster uint64, revision int64, _ error) {
+		var sides past.Sides
+		defer func() { _ = sides.Close() }() // it only reads
+		etcd, err := r.connectEtcd(ctx, s, &sides)
+		if err != nil {
+			return 0, 0, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+		defer cancel()
+		return (&putback.Job{KV: etcd.KV}).Now(ctx)
+	}
+	id, err := s.StoreRepair(ctx, command.Repair{Now: now, Again: r.commandLine()})
+	r.RepairBackup = string(id)
+	return err
+}
+
 func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *past.Sides,
 ) (*putback.Editor, error) {
 	r.given.needsEtcd = true

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
@@ -12,8 +14,8 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// passOverSafetyBackups keeps "newest" and times from meaning a safety backup. One can still be the base of
-// a revision that was named, or that the change log has recorded since.
+// passOverSafetyBackups keeps "newest" and times from meaning a backup of an undo. One can still be the
+// base of a revision that was named, or that the change log has recorded since.
 func (src *Source) passOverSafetyBackups(ctx context.Context) error {
 	at := src.Point
 	if at.Revision != 0 || at.ID != "" && at.ID != point.Newest {
@@ -22,34 +24,41 @@ func (src *Source) passOverSafetyBackups(ctx context.Context) error {
 	passed := map[object.SnapshotID]bool{}
 	src.inventory.PassedOver = passed
 	var newest *point.Located
+	var selects []string // the newest backup of each role
+	named := map[safety.Role]bool{}
 	for {
 		l, unlocated := src.locate(ctx, src.Repo)
-		isSafety := false
+		role := safety.None
 		if unlocated == nil && !l.Rebuilt() {
 			var err error
-			isSafety, err = safety.Is(ctx, src.Repo, l.Snapshot)
+			role, err = safety.RoleOf(ctx, src.Repo, l.Snapshot)
 			if err != nil {
 				return err
 			}
 		}
-		if !isSafety {
-			return src.reportPassedOver(newest, l, unlocated)
+		if role == safety.None {
+			return src.reportPassedOver(newest, l, unlocated, strings.Join(selects, ", and "))
 		}
 		passed[l.Snapshot.ID] = true
 		if newest == nil {
 			newest = l
 		}
+		if !named[role] {
+			named[role] = true
+			selects = slices.Insert(selects, 0, fmt.Sprintf("--id %s selects the state %s (revision %d)",
+				l.Snapshot.ID, roleWords[role], l.Revision))
+		}
 	}
 }
 
-// reportPassedOver gets the newest safety backup, if any, and the result of the search without them.
-func (src *Source) reportPassedOver(newest, instead *point.Located, unlocated error) error {
+var roleWords = map[safety.Role]string{safety.Before: "before an undo", safety.After: "after an undo"}
+
+// reportPassedOver gets the newest backup of an undo, if any, and the result of the search without them.
+func (src *Source) reportPassedOver(newest, instead *point.Located, unlocated error, selects string) error {
 	if newest == nil || instead != nil && instead.Revision == newest.Revision {
 		return nil
 	}
-	what := term.Counted(len(src.inventory.PassedOver), "safety backup", "safety backups") +
-		" of the state before keys were overwritten"
-	selects := fmt.Sprintf("--id %s selects revision %d", newest.Snapshot.ID, newest.Revision)
+	what := term.Counted(len(src.inventory.PassedOver), "backup", "backups") + " that an undo has taken"
 	if errors.Is(unlocated, point.ErrNone) {
 		return command.Wanting(selects, "the store has only %s", what)
 	}
