@@ -7,7 +7,10 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
+	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -145,6 +148,7 @@ func TestClaims(t *testing.T) {
 		{"shown", claimShown},
 		{"volume", claimVolume},
 		{"both", claimBoth},
+		{"no-recorder", claimWithoutRecorder},
 		{"terminal", claimOnTerminal},
 		{"unknown-field", claimUnknownField},
 		{"other-etcd", claimOtherEtcd},
@@ -203,8 +207,29 @@ func claimBoth(c *usedClaim) {
 			return !strings.Contains(fmt.Sprint(o.GetFinalizers()), "foregroundDeletion")
 		})
 	}
-	c.undo(0, "--cancel-deletion --yes -o json").has(`"cancelled": true`, `"safety_backup": "`)
+	c.undo(0, "--cancel-deletion --yes -o json").has(`"cancelled": true`, `"safety_backup": "`).
+		lacks("repair_backup")
 	c.wantCancelled()
+}
+
+// claimWithoutRecorder uses a copy of the store, to which stewardd does not write.
+func claimWithoutRecorder(c *usedClaim) {
+	store := c.t.TempDir()
+	applyType(c.rig, 0, "steward backup copy --to "+store)
+	c.Delete(c.t, c.claim)
+	undo := "--cancel-deletion --yes --store " + store
+	get := "steward kube get pvc/data -n no-recorder -o yaml --store " + store
+	c.undo(0, undo).has("has the repair")
+	applyType(c.rig, 0, get).lacks("deletionTimestamp")
+	c.undo(0, undo).lacks("proven")
+
+	// A run that is killed leaves only its safety backup.
+	second, err := filepath.Glob(store + "/main/*/snapshots/*/*.json")
+	must(c.t, err)
+	must(c.t, os.Remove(slices.Max(second)))
+	applyType(c.rig, 0, get).has("deletionTimestamp")
+	c.undo(0, undo).has("has the repair")
+	applyType(c.rig, 0, get).lacks("deletionTimestamp")
 }
 
 func claimOnTerminal(c *usedClaim) {

@@ -95,7 +95,8 @@ func (w *way) checkEtcdctl(screen string) {
 		w.t.Errorf("the last screen does not mention jobs: %s", exports)
 	}
 	w.net.Machines[0].Script(w.t, `cd /root
-		steward backup kit --recipient "$(steward identity new kit-key.txt)"
+		steward backup kit --recipient "$(steward identity new kit-key.txt)" \
+			--recipient "$(grep -o 'age1[a-z0-9]*' /etc/steward/steward.yaml)"
 		steward restore kit --to /root/kit --identity kit-key.txt --yes
 		`+strings.ReplaceAll(exports, "=/", "=/root/kit/")+`
 		etcdctl --dial-timeout 1m --command-timeout 1m member list`)
