@@ -57,6 +57,9 @@ type Options struct {
 	Whole bool
 	// Users decides whether Choose returns a point with OlderUsers where authentication is or was on.
 	Users UsersConsent
+	// KeepSnapshot keeps a snapshot that the identities do not open. By default, an older one replaces it if
+	// that leads to the same revision, unless Point.ID names it.
+	KeepSnapshot bool
 }
 
 // Located is a restore point with the objects that lead to it. They are known from names and manifests alone,
@@ -100,6 +103,9 @@ type Located struct {
 	settled  bool
 	joined   bool      // CheckJoin has passed
 	disputes []dispute // decided by Settle
+
+	manifests map[object.SnapshotID]*manifest.Manifest // of snaps
+	unlocking unlocking
 }
 
 // A File is a restore point that was named by its path.
@@ -198,6 +204,9 @@ func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, inv *invent
 		return nil, traces{}, err
 	}
 	out, err := l.locate(ctx)
+	if err == nil {
+		out, err = l.avoidLocked(ctx, out)
+	}
 	return out, l.traces(), err
 }
 

@@ -51,6 +51,7 @@ type Config struct {
 	withoutBackups string
 	azureSecret    secret   // see Options.AzureSecret
 	unused         []string // see [credential.Facts]
+	configured     configuredEncryption
 }
 
 // restoring has the decisions that apply to every restore.

@@ -103,7 +103,7 @@ func newTimedCluster(t *testing.T, server func(*timedMember) memberServer) *time
 	c.member.write()
 	t.Cleanup(func() { time.Sleep(time.Second) }) // the watches end
 	c.reach = serveMember(t, server(c.member))
-	c.repo = forge.Must(repo.Open(t.Context(), c.bucket.Direct(), "main"))
+	c.repo = forge.Must(repo.Open(t.Context(), c.bucket.Direct(), "main")).TrustingAnybody()
 	if err := c.repo.Admit(t.Context(), 7, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func (h *timedHistory) copied() *repo.Repo {
 	for _, key := range repotest.KeysOf(h.T, h.bucket.Direct()) {
 		repotest.PutRaw(h.T, to, key, repotest.GetRaw(h.T, h.bucket.Direct(), key))
 	}
-	return forge.Must(repo.Open(h.Context(), to, "main"))
+	return forge.Must(repo.Open(h.Context(), to, "main")).TrustingAnybody()
 }
 
 func (h *timedHistory) check(r *repo.Repo, whole period, excused []period) {

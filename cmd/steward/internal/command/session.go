@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
@@ -38,6 +39,7 @@ type Session struct {
 	TypedIdentities []age.Identity
 
 	olderUsers []object.SnapshotID // whose users a person has accepted
+	safety     *manifest.Manifest  // the safety backup that this run has taken
 }
 
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,
