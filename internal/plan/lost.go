@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // hintLostWrites adds a hint to the error of a write that did not reach the disk. Until a reboot, the page
@@ -42,7 +43,7 @@ func (w *partyRun) checkDoneKept(st *State) error {
 					inspectAndClose(w.plan.ID)))
 		case !warned && st.Steps[step.Name].Host == w.Machine.Host:
 			warned = true
-			w.say("warning: step %q is done in the store, but not in this machine's journal; "+
+			term.Warn(w.say, "step %q is done in the store, but not in this machine's journal; "+
 				"if the disk has lost writes, roll the plan back", step.Name)
 		}
 	}

@@ -92,7 +92,7 @@ func (l *ledger) checkLate(ctx context.Context, party string, st *State, since s
 		}
 		why := errors.New("its remaining steps may no longer apply")
 		if late := l.Actions[step.Action].Late; late != nil {
-			why = late(ctx, &Task{Plan: l.plan, Step: step, Again: st.markOf(step.Name) != "", say: l.Say})
+			why = late(ctx, &Task{Plan: l.plan, Step: step, Again: st.markOf(step.Name) != "", say: l.say})
 		}
 		if why != nil {
 			return fail.Refused(fmt.Errorf("plan %s is done, and plan %s was opened since: %w", l.plan.ID,

@@ -137,7 +137,7 @@ func (w *partyRun) newTask(step Step, st *State, again bool) *Task {
 	began := time.Now()
 	t := &Task{
 		Plan: w.plan, Step: step, Again: again, Late: st.Late, Offline: w.Board == nil,
-		say: w.Say, ledger: w.ledger, results: map[string]json.RawMessage{},
+		say: w.say, ledger: w.ledger, results: map[string]json.RawMessage{},
 		isSilent: func() bool { return w.isSilent(began) },
 	}
 	for name := range w.plan.allBefore(step.Name) {

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // The defaults of a [Runner].
@@ -34,6 +35,8 @@ type Runner struct {
 	Cluster string
 	// Say, unless nil, is given lines for people.
 	Say func(line string)
+	// Warn, unless nil, is given the warnings among them instead.
+	Warn func(term.Warning)
 	// Brief, unless nil, is called for each step that begins, instead of Say. A step, a wait and
 	// [Task.Progress] are then mentioned only once they have taken long.
 	Brief func(Step)
@@ -71,7 +74,9 @@ type Runner struct {
 }
 
 func (r *Runner) say(format string, a ...any) {
-	if r.Say != nil {
+	if w, ok := term.WarningIn(a); ok && r.Warn != nil {
+		r.Warn(w)
+	} else if r.Say != nil {
 		r.Say(fmt.Sprintf(format, a...))
 	}
 }

@@ -42,7 +42,7 @@ type Task struct {
 	// any party read it, so it has no secrets.
 	Output any
 
-	say     func(string)
+	say     func(format string, a ...any)
 	ledger  *ledger
 	results map[string]json.RawMessage // of the steps before it; its own only from this machine's journal
 	// isSilent reports whether Progress is left out; nil means never.
@@ -83,7 +83,7 @@ func (t *Task) UpdateLate(ctx context.Context) {
 // Say reports progress to people, in one line.
 func (t *Task) Say(format string, a ...any) {
 	if t.say != nil {
-		t.say(fmt.Sprintf(format, a...))
+		t.say(format, a...)
 	}
 }
 
@@ -95,4 +95,6 @@ func (t *Task) Progress(format string, a ...any) {
 }
 
 // SayTo sets where Say writes, for a task that no runner has made.
-func (t *Task) SayTo(say func(line string)) { t.say = say }
+func (t *Task) SayTo(say func(line string)) {
+	t.say = func(format string, a ...any) { say(fmt.Sprintf(format, a...)) }
+}

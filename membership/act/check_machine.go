@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/space"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
@@ -182,7 +183,7 @@ func (l *local) checkDisk(ctx context.Context, e *host.Workload) error {
 	}
 	latency, err := disk.ProbeSync(ctx, dirs[len(dirs)-1], fsyncs, 3*time.Second)
 	if err == nil && latency.P99 > fsyncSlow {
-		l.Say("warning: slow disk: p99 fsync latency is %v (etcd recommends < %v)",
+		term.Warn(l.Say, "slow disk: p99 fsync latency is %v (etcd recommends < %v)",
 			latency.P99.Round(time.Millisecond), fsyncSlow)
 	}
 	return err

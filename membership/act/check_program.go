@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
 
@@ -30,7 +31,7 @@ func (l *local) checkProgram(ctx context.Context, w wanted) (err error) {
 	switch {
 	case err != nil:
 	case have == nil:
-		l.Say("warning: the version of this machine's etcd is unknown; the cluster runs %s", l.basis.Version)
+		term.Warn(l.Say, "the version of this machine's etcd is unknown; the cluster runs %s", l.basis.Version)
 	default:
 		err = checkVersion(*have, l.basis.Version)
 	}

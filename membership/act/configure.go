@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
@@ -43,7 +44,7 @@ func (l *local) configure(ctx context.Context) error {
 	out.Aside = append(stray, out.Aside...)
 	for _, server := range l.Machine.Part(apiServer) {
 		if len(out.Aside) > 0 {
-			l.Say("warning: if etcd had started empty, the API server has cached that; afterwards: %s",
+			term.Warn(l.Say, "if etcd had started empty, the API server has cached that; afterwards: %s",
 				restartHint(server))
 		}
 	}

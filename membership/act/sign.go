@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/cadir"
@@ -154,7 +155,7 @@ func (l *local) bundleOf(file string, ca *pki.Authority) []byte {
 	}
 	all, err := certfile.ReadBundle(l.Machine, file)
 	if err != nil || len(all) > maxBundle {
-		l.Say("warning: the new member gets only the CA %q; copy %s there", ca.Cert.Subject.CommonName, file)
+		term.Warn(l.Say, "the new member gets only the CA %q; copy %s there", ca.Cert.Subject.CommonName, file)
 		return ca.Anchor().Raw
 	}
 	return concatDER(all)

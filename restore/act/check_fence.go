@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/host/starters"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
 
@@ -38,7 +39,7 @@ func CheckFence(m *host.Machine, etcd *host.Workload) (warnings []string, err er
 func reportFence(j *job) error {
 	warnings, err := CheckFence(j.machine, j.etcd)
 	for _, w := range warnings {
-		j.Say("warning: %s", w)
+		term.Warn(j.Say, "%s", w)
 	}
 	return err
 }

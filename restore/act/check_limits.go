@@ -31,7 +31,7 @@ func checkClock(ctx context.Context, j *job) error {
 	}
 	skew, err := lease.ClockSkew(ctx, j.site.Repo.Store())
 	if err != nil {
-		j.Say("warning: cannot read the store's clock: %v", err)
+		term.Warn(j.Say, "cannot read the store's clock: %v", err)
 		return context.Cause(ctx)
 	}
 	side := "ahead of"
@@ -43,7 +43,7 @@ func checkClock(ctx context.Context, j *job) error {
 		return fail.Refused(err, hint.F("set the clock ({timedatectl set-ntp true}), and run the same command again; if the store's clock is wrong, make the plan with --skip-check clock"))
 	}
 	if skew.Abs() > skewWarned {
-		j.Say("warning: %v", err)
+		term.Warn(j.Say, "%v", err)
 	}
 	return nil
 }

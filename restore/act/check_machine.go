@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
 )
 
 // found is what runs on a machine before anything is changed there.
@@ -41,7 +42,7 @@ func keyOf(w *host.Workload) string { return string(w.Kind) + " " + w.Name }
 func (j *job) checkMachine(ctx context.Context) error {
 	for _, u := range j.member.PeerURLs {
 		if err := address.CheckHere(u); err != nil { // it may be translated on the way here
-			j.Say("warning: %v", err)
+			term.Warn(j.Say, "%v", err)
 		}
 	}
 	if err := reportFence(j); err != nil {
@@ -99,7 +100,7 @@ func reportOtherCluster(j *job) {
 	case archived.IsInvented(j.basis.OldClusterID):
 		j.Say("the backup is an imported file, which does not say which cluster it is of")
 	case id.Cluster != uint64(j.basis.OldClusterID):
-		j.Say("warning: %s has the data of cluster %016x, and the backup is of another cluster (%s)",
+		term.Warn(j.Say, "%s has the data of cluster %016x, and the backup is of another cluster (%s)",
 			j.etcd.Name, id.Cluster, j.basis.OldClusterID)
 	}
 }
@@ -120,11 +121,11 @@ func checkCertificates(j *job) error {
 		}
 	}
 	if next.Path != "" && time.Until(next.NotAfter) < renewWithin {
-		j.Say("warning: certificate %s expires on %s", next.Path, next.NotAfter.Format(time.DateOnly))
+		term.Warn(j.Say, "certificate %s expires on %s", next.Path, next.NotAfter.Format(time.DateOnly))
 	}
 	for _, u := range j.etcd.URLs("advertise-client-urls") { // clients may use other names
 		if err := etcdtls.CheckServer(j.machine, j.etcd, u, j.site.Access.TLS); err != nil {
-			j.Say("warning: %v", err)
+			term.Warn(j.Say, "%v", err)
 		}
 	}
 	for _, u := range j.member.PeerURLs {
@@ -169,7 +170,7 @@ func checkProgram(ctx context.Context, j *job) (string, error) {
 		return "", err
 	}
 	if was, err := semver.NewVersion(j.basis.EtcdVersion); err == nil && have.Minor > was.Minor+1 {
-		j.Say("warning: the backup is of etcd %s, and this machine has %s: etcd supports upgrades by one "+
+		term.Warn(j.Say, "the backup is of etcd %s, and this machine has %s: etcd supports upgrades by one "+
 			"minor version only", was, have)
 	}
 	return have.String(), checkVersion(j.etcd, have, cmp.Or(j.basis.ServerVersion, j.basis.EtcdVersion))

@@ -31,7 +31,7 @@ func checkSecrets(ctx context.Context, j *job, dataDir string) error {
 	}
 	keys, err := kit.EncryptionOn(j.machine)
 	if err != nil {
-		j.Say("warning: cannot check that the API server can decrypt the data: %v", err)
+		term.Warn(j.Say, "cannot check that the API server can decrypt the data: %v", err)
 		return nil
 	}
 	prefix, unreadable := []byte(objectPrefix(j.machine)), map[string]error{}

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 )
 
@@ -30,7 +31,7 @@ func removeLeftovers(j *job) {
 		err = restore.RemoveLeftovers(next[0], next[1])
 	}
 	if err = errors.Join(err, setup.RemoveLeftovers(j.machine, j.Plan.ID)); err != nil {
-		j.Say("warning: cannot remove temporary files: %v", err)
+		term.Warn(j.Say, "cannot remove temporary files: %v", err)
 	}
 }
 
@@ -53,7 +54,7 @@ func adoptRebuilt(ctx context.Context, j *job, dataDir string) error {
 	}
 	if err := built.Record(ctx, j.site.Repo, j.basis.Snapshot, j.basis.ClusterID); err != nil &&
 		j.member.Name == j.basis.Members[0].Name { // the others may lack the permission
-		j.Say("warning: %v", err)
+		term.Warn(j.Say, "%v", err)
 	}
 	return context.Cause(ctx)
 }

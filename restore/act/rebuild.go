@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 	"etcd-steward/restore/cluster"
 )
@@ -160,7 +161,7 @@ func (j *job) shareKeys(ctx context.Context) error {
 			return err
 		}
 		if f.Version != own.Version && f.Version != "" && own.Version != "" {
-			j.Say("warning: %s has etcd %s, and this machine has %s", party, f.Version, own.Version)
+			term.Warn(j.Say, "%s has etcd %s, and this machine has %s", party, f.Version, own.Version)
 		}
 		if f.Recipient != "" {
 			recipients = append(recipients, f.Recipient)

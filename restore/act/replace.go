@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 )
 
 // replaced is what replace has changed.
@@ -64,7 +65,7 @@ func relabel(ctx context.Context, j *job, dir string) {
 	// The slash leads through a link.
 	out, err := exec.CommandContext(ctx, j.machine.Path("/sbin/restorecon"), "-R", dir+"/").CombinedOutput()
 	if err != nil {
-		j.Say("warning: SELinux is enabled, and restorecon -R %s failed: %v %.200s", dir, err, out)
+		term.Warn(j.Say, "SELinux is enabled, and restorecon -R %s failed: %v %.200s", dir, err, out)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
 
@@ -141,6 +142,7 @@ func (s *Store) Close(ctx context.Context, id, reason string) error {
 func (s *Store) bareRunner() *plan.Runner {
 	return &plan.Runner{
 		Board: s.docs, Dir: s.dir, Machine: s.Machine, Say: func(line string) { s.say("%s", line) },
+		Warn: func(w term.Warning) { s.say("%s", w) },
 	}
 }
 
@@ -174,7 +176,7 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 	}
 	old := filepath.Join(oldState, p.ID)
 	if _, err := os.Lstat(old); err == nil {
-		s.say("warning: ignoring the journals in %s: the user of stewardd can change them", old)
+		term.Warn(s.say, "ignoring the journals in %s: the user of stewardd can change them", old)
 	}
 	st := s.repo.Store()
 	switch err := s.probe(ctx); {
@@ -182,8 +184,8 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 	case !errors.Is(err, errNoConditions):
 		return nil, err
 	default:
-		s.say(
-			"warning: %s does not honour conditions: its lock does not exclude other hosts; make sure that "+
+		term.Warn(s.say,
+			"%s does not honour conditions: its lock does not exclude other hosts; make sure that "+
 				"no one else works on this cluster", st)
 	}
 	r := s.bareRunner()

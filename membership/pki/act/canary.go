@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/rolling"
@@ -124,7 +125,7 @@ func (c *canary) note(took time.Duration, err error) {
 	c.count.add(Count{Writes: 1, SlowestMillis: took.Milliseconds()})
 	if err != nil {
 		if c.count.Failed++; c.count.Failed == 1 {
-			c.say("warning: a canary write failed: %s", endpoint.Message(err))
+			term.Warn(c.say, "a canary write failed: %s", endpoint.Message(err))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
@@ -97,7 +98,7 @@ func warnOfAbruptStops(ctx context.Context, j *job) {
 	}
 	gateway := j.here.etcd.Settings["enable-grpc-gateway"]
 	if err := quiet.CheckStop(version, gateway.Value == "" || gateway.On()); err != nil {
-		j.Say("warning: %v", err)
+		term.Warn(j.Say, "%v", err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
@@ -35,7 +36,7 @@ func distrust(ctx context.Context, j *job) error {
 				kept := slices.DeleteFunc(slices.Clone(was), all.Issuers.hasKeyOf)
 				bundle := certificates{j.basis.Authority.Anchor()}.with(kept...)
 				for _, ca := range bundle[1:] {
-					j.Say("warning: %s stays trusted; it issued none of the replaced certificates",
+					term.Warn(j.Say, "%s stays trusted; it issued none of the replaced certificates",
 						ca.Subject)
 				}
 				return bundle
@@ -108,10 +109,10 @@ func rejectedBefore(ctx context.Context, j *job) (all []string) {
 	}
 	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, time.Now().Add(-noiseTime))
 	if err != nil {
-		j.Say("warning: rejected clients will go unnoticed: %v", err)
+		term.Warn(j.Say, "rejected clients will go unnoticed: %v", err)
 	}
 	for _, r := range found {
-		j.Say("warning: etcd rejects a client already: %s", r)
+		term.Warn(j.Say, "etcd rejects a client already: %s", r)
 		all = append(all, r.Addr.String()+" "+r.Reason)
 	}
 	return all
@@ -124,7 +125,7 @@ func checkRejected(ctx context.Context, j *job, since time.Time) error {
 	}
 	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, since)
 	if err != nil {
-		j.Say("warning: cannot check for rejected clients: %v", err)
+		term.Warn(j.Say, "cannot check for rejected clients: %v", err)
 	}
 	var lines []string
 	for _, r := range found {

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 )
@@ -133,7 +134,7 @@ func (s *Site) Take(ctx context.Context, a *Answers, roles []string, trusted []*
 		return fail.Refused(errNoAnswer, answerHint)
 	}
 	for _, file := range unanswered {
-		s.say("warning: no answer for %s", file)
+		term.Warn(s.say, "no answer for %s", file)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 )
@@ -175,7 +176,7 @@ func (s *Site) Install(ctx context.Context) error {
 	}
 	done, err := certfile.RefreshDaemon(ctx, s.machine, s.layout.Pairs, s.layout.Bundles()...)
 	if err != nil {
-		s.say("warning: %v", err) // etcd comes first
+		term.Warn(s.say, "%v", err) // etcd comes first
 	} else if done {
 		s.say("restarted stewardd, which has copies of its files")
 	}
@@ -202,7 +203,7 @@ func (s *Site) VerifyServed(ctx context.Context) (verified []string, err error) 
 		}
 		switch g := s.greetURL(ctx, port.url, "/version", port.shown); {
 		case g.served == nil:
-			s.say("warning: no handshake with %s", port.url)
+			term.Warn(s.say, "no handshake with %s", port.url)
 		case g.served[0].Equal(s.credentialOf(port.served).Leaf):
 			verified = append(verified, port.url)
 		default:

@@ -178,7 +178,7 @@ func (r *Recovery) Sign(ctx context.Context, ca *pki.Authority, validity time.Du
 			"pass the cluster's CA with --ca DIR; if its key is lost, see docs/operate/tls-trouble.md")
 	}
 	if time.Until(ca.Cert.NotAfter) < 30*24*time.Hour {
-		r.say("warning: the CA expires on %s; run `%s` next", term.Time(ca.Cert.NotAfter),
+		term.Warn(r.say, "the CA expires on %s; run `%s` next", term.Time(ca.Cert.NotAfter),
 			hint.F("{steward tls rotate ca}"))
 	}
 	return nil

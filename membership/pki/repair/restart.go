@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/clients"
@@ -23,7 +24,7 @@ func (r *Recovery) Check(ctx context.Context) error {
 		return err
 	}
 	if len(r.clocks) == 0 && len(r.Changes()) > 0 {
-		r.say("warning: no member reported its time; this machine's is %s",
+		term.Warn(r.say, "no member reported its time; this machine's is %s",
 			time.Now().UTC().Format(time.DateTime))
 	}
 	if own := slices.IndexFunc(r.members, r.isOwn); own >= 0 {
@@ -82,7 +83,7 @@ func (r *Recovery) CheckOrder(ctx context.Context, outage bool, again string) er
 		if m.Own {
 			m.State = Valid // after the restart
 		} else if m.State != Valid {
-			r.say("warning: %s is not recovered; a restart here can cost the quorum", m.Name)
+			term.Warn(r.say, "%s is not recovered; a restart here can cost the quorum", m.Name)
 		}
 		v, urls = append(v, m), append(urls, r.clientURL(r.members[i]))
 	}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/input"
+	"etcd-steward/internal/term"
 )
 
 // Options say where keys are searched, in this order.
@@ -144,7 +145,7 @@ func (k *Keyring) loadNext() string {
 	switch keys, err := next.load(); {
 	case err != nil:
 		if next.host == "" || !k.warned[next.host] {
-			k.note("warning: cannot search %s for encryption keys: %v", next.name, err)
+			term.Warn(k.note, "cannot search %s for encryption keys: %v", next.name, err)
 		}
 		k.warned[next.host] = true
 	case k.keys == nil:

@@ -24,6 +24,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
 
@@ -113,7 +114,7 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access) error {
 func (d *Sides) DescribeLive(label string) (line string, cautions []string) {
 	at, _ := d.To.(liveSide)
 	if warning := OtherClusterWarning(d.From, at.ClusterID); warning != "" {
-		cautions = append(cautions, warning)
+		cautions = append(cautions, string(term.Labelled)+warning)
 	}
 	return fmt.Sprintf("%s the cluster at %v, revision %d", label, at.Endpoints, at.Revision), cautions
 }
@@ -125,7 +126,7 @@ func OtherClusterWarning(p point.Resolved, running object.ClusterID) string {
 		return ""
 	}
 	return fmt.Sprintf(
-		"warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
+		"the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
 		p.Timeline.Cluster, running)
 }
 

@@ -20,6 +20,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 )
@@ -121,7 +122,7 @@ func (l *Lock) hold(ctx context.Context) (context.Context, func(), error) {
 		return nil, nil, err
 	}
 	if err != nil && ctx.Err() == nil {
-		l.say("warning: no lock in etcd yet (%v): make sure that no one else changes the members", err)
+		term.Warn(l.say, "no lock in etcd yet (%v): make sure that no one else changes the members", err)
 	}
 	held, stop := context.WithCancelCause(ctx)
 	var renewing sync.WaitGroup

@@ -3,6 +3,7 @@ package planner
 import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/statefile"
+	"etcd-steward/internal/term"
 )
 
 // consentFile is in the state directory. One is enough, since a cluster has one open plan.
@@ -22,7 +23,7 @@ func (r *Restoration) KeepConsent(p *plan.Plan, point string) {
 	c := Consent{Plan: p.ID, Revision: int64(r.present.revision), Point: point}
 	err := statefile.Write(r.StateDir, consentFile, c)
 	if err != nil {
-		r.Note("warning: %v", err)
+		term.Warn(r.Note, "%v", err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/move"
@@ -136,7 +137,7 @@ func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 			continue
 		}
 		if _, content, err = readKit(ctx, all, from, k.ID, r.ids); err != nil {
-			r.Note("warning: %v", err)
+			term.Warn(r.Note, "%v", err)
 		} else if fits(k.ID, content) {
 			return k.ID, nil
 		}

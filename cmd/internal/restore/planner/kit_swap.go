@@ -54,7 +54,7 @@ func (n *Node) readingAuthorities(inspect restore.Inspector, found func(pointFac
 // warnOfAuthorities is for the masters that join a plan. They rebuild before anything stops.
 func (n *Node) warnOfAuthorities(ofBackup pointFacts) {
 	if differ(keysOfMachine(n.Machine()).authorities, ofBackup.authorities) {
-		n.Note("warning: %s. To give it its old files: %s", anotherCA,
+		term.Warn(n.Note, "%s. To give it its old files: %s", anotherCA,
 			hint.F("{steward restore rollback}; find its earlier kit with {steward backup kit --list}; {steward restore kit --set-aside --id ID}"))
 	}
 }

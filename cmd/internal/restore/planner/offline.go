@@ -84,7 +84,7 @@ func (n *Node) OfflineActions() (plan.Actions, error) {
 func (n *Node) WarnOfUnbuilt(p Part, own string) {
 	for _, step := range p.Plan.Steps {
 		if step.Action == cluster.Rebuild && step.Party != own && !p.hasMark(step.Name, plan.DoneOK) {
-			n.Note("warning: %s may have no data yet: continue only if it has finished %s", step.Party, step.Name)
+			term.Warn(n.Note, "%s may have no data yet: continue only if it has finished %s", step.Party, step.Name)
 		}
 	}
 }

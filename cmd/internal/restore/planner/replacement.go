@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
 )
 
@@ -36,7 +37,7 @@ func (n *Node) RestoreReplaced(ctx context.Context, r Replacement) (bool, error)
 	}
 	has, err := n.findReplacedKit(ctx, r.Member, required)
 	if err != nil && !required && ctx.Err() == nil {
-		n.Note("warning: continuing without a node kit, with new certificates: %v", err)
+		term.Warn(n.Note, "continuing without a node kit, with new certificates: %v", err)
 		return false, nil
 	}
 	if !has {
@@ -53,11 +54,11 @@ func (n *Node) RestoreReplaced(ctx context.Context, r Replacement) (bool, error)
 	}
 	out, content, err := n.prepareReplacedKit(ctx, r)
 	if errors.Is(err, errKitElsewhere) {
-		n.Note("warning: continuing without the node kit: %v", err)
+		term.Warn(n.Note, "continuing without the node kit: %v", err)
 		return false, nil
 	}
 	if err != nil && !required && ctx.Err() == nil {
-		n.Note("warning: continuing without the node kit, with new certificates: %v", err)
+		term.Warn(n.Note, "continuing without the node kit, with new certificates: %v", err)
 		return false, nil
 	}
 	if err != nil {

@@ -77,7 +77,7 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	for _, d := range out.OnlyInCopy {
-		s.Note("warning: %s; put back %s/%s, which is intact", d.Problem, out.To, d.Key)
+		s.Warn("%s; put back %s/%s, which is intact", d.Problem, out.To, d.Key)
 	}
 	switch {
 	case out.OK:

@@ -104,7 +104,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		}
 	}
 	if o.setAside != "" {
-		defer s.Note("WARNING: the file does not count as a backup: %s; only --id %s selects it", o.setAside, m.ID)
+		defer s.Alert("the file does not count as a backup: %s; only --id %s selects it", o.setAside, m.ID)
 	} else if !o.afterBreak && !lineage.IsImport(m) {
 		defer command.NoteHowToRestore(s, m)
 	}

@@ -100,7 +100,7 @@ func (d *dirReport) conclude(s *command.Session, hasBackups bool) error {
 		return err
 	}
 	if n := d.countCopied(); n > 0 {
-		s.Note("WARNING: %d files have no clear date in their names, and nearly the same modification time.", n)
+		s.Alert("%d files have no clear date in their names, and nearly the same modification time.", n)
 		s.Note("  If a copy has reset it, import the originals or a `cp -a` of them, which corrects the dates.")
 		s.Note("  So does a new name with the year first. -o json names the files.")
 	}

@@ -126,7 +126,7 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 	}
 	if warning := compactcopy.QuotaWarning(out.Bytes, s.Quota(), *aside.Of(out),
 		"with --bump-revision auto"); warning != "" {
-		s.Note("WARNING: %s", warning)
+		s.Alert("%s", warning)
 	}
 	revision := fmt.Sprintf("revision %d", out.Revision)
 	if out.NewRevision > 0 {
@@ -149,7 +149,7 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 // noteRestoreSteps says how the distribution of this machine restores an export.
 func noteRestoreSteps(s *command.Session, owner *host.Distribution, out *backup.Exported) {
 	if out.NewRevision == 0 {
-		s.Note("warning: without --bump-revision auto, clients that keep running can miss changes after a restore")
+		s.Warn("without --bump-revision auto, clients that keep running can miss changes after a restore")
 	}
 	file, _ := filepath.Abs(out.File) // the server changes its directory
 	s.Note("to restore it with %s:", owner.Name)

@@ -127,7 +127,7 @@ func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo,
 		s.Note("a longer keep stays; to shorten it, first: %s", hint.F("{steward backup release %s}", id))
 	}
 	if r.Trust().IsOutsider() {
-		s.Note("WARNING: other machines do not trust this one, so their prunes ignore the keep: repeat it on a master")
+		s.Alert("other machines do not trust this one, so their prunes ignore the keep: repeat it on a master")
 	}
 	warnOfOlderPrunes(ctx, s, r)
 	return kept[i], nil
@@ -135,7 +135,7 @@ func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo,
 
 func warnOfOlderPrunes(ctx context.Context, s *command.Session, r *repo.Repo) {
 	if err := pruning.CheckKeeps(ctx, r, time.Now()); err != nil {
-		s.Note("WARNING: %v; steward 0.5.0 and earlier remove kept backups", err)
+		s.Alert("%v; steward 0.5.0 and earlier remove kept backups", err)
 	}
 }
 
@@ -183,7 +183,7 @@ func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Cat
 	return slices.DeleteFunc(kept, func(k keep.Keep) bool {
 		e, _ := lineage.WithArchive(c).Find(k.ID)
 		if !e.Complete() {
-			s.Note("WARNING: backup %s was to be kept until %s, and is missing", k.ID, term.Time(k.Until))
+			s.Alert("backup %s was to be kept until %s, and is missing", k.ID, term.Time(k.Until))
 		}
 		return !e.Complete()
 	}), err

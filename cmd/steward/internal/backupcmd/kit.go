@@ -207,6 +207,6 @@ func AddKit(ctx context.Context, s *command.Session, r *repo.Repo) {
 	case err == nil && k.Stored:
 		s.Note("node kit of %s stored: %s", k.Host, term.Counted(k.Files, "file", "files"))
 	case err != nil && !errors.Is(err, kit.ErrNothing):
-		s.Note("warning: no node kit stored: %v; hint: %s", err, fail.AdviceOf(err))
+		s.Warn("no node kit stored: %v; hint: %s", err, fail.AdviceOf(err))
 	}
 }

@@ -67,7 +67,7 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 	}
 	for i, l := range all {
 		if l.Error != "" {
-			s.Note("WARNING: store %s is not listed: %s", l.Name, l.Error)
+			s.Alert("store %s is not listed: %s", l.Name, l.Error)
 		} else if l.Name == copies.First {
 			s.Repos = append(s.Repos, sessions[i].Repos...)
 		}

@@ -132,7 +132,7 @@ func (o *pruneOptions) prepare(ctx context.Context, s *command.Session) (backup.
 		}
 	}
 	for _, warning := range cl.RetentionWarnings(time.Now()) {
-		s.Note("warning: %s", warning)
+		s.Warn("%s", warning)
 	}
 	if job.WithoutIdentity = pruning.ReadsBack(job.Repo, cl); job.WithoutIdentity {
 		job.VerifyFirst = &verify.Options{Host: job.Host, Progress: s.Bars.Update}

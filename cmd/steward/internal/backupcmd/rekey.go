@@ -66,7 +66,7 @@ func (o *rekeyOptions) run(ctx context.Context, s *command.Session) (err error) 
 	s.Note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: command.Hostname(), Key: out.Signer})
 	s.Note("pin all masters there too: with any pin, the backups of unpinned hosts are ignored")
 	s.Note("then verify the new repository with only the new identity: see docs/backup/copies.md")
-	s.Note("warning: an old identity still decrypts every object whose old header its holder has seen")
+	s.Warn("an old identity still decrypts every object whose old header its holder has seen")
 	if n := out.Ignored; n > 0 { // a former master's backups look the same as forged ones
 		return command.Wanting(
 			"pin every host that was ever a master (docs/reference/security.md), and repeat the command",

@@ -90,7 +90,7 @@ func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *r
 		return pin, fail.Refused(errors.New("this machine's key is revoked"), "run it on a trusted master")
 	}
 	if !p.Ring.IsHostElsewhere(pin.Key) {
-		s.Note("warning: this machine's key is not pinned for backups: other machines ignore what it adopts")
+		s.Warn("this machine's key is not pinned for backups: other machines ignore what it adopts")
 	}
 	if err := s.Confirm(ctx, fmt.Sprintf("Anyone with write access to the store could have put these there.\n"+
 		"Sign %s as %s?", countReviewed(v, review.Intact), pin.Host)); err != nil {

@@ -57,7 +57,7 @@ func recordRun(ctx context.Context, c *Call, started time.Time, err error) {
 		err = errors.New("the store did not answer in time")
 	}
 	if err != nil && term.IsTerminal(c.Stderr) && c.Parent == nil { // a parent says so once
-		c.Note("warning: not recorded in the audit log: %v", err)
+		c.Warn("not recorded in the audit log: %v", err)
 	}
 }
 

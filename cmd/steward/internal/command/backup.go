@@ -76,9 +76,9 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	}
 	o.Cluster.Others = s.sources(cl).Lists(o.Cluster.TLS, o.Cluster.Username)
 	o.Spool.StallTimeout = time.Duration(cl.Snapshot.StallTimeout)
-	o.Spool.Repeated = func(why string) { s.Note("warning: snapshot repeated with a raw copy: %s", why) }
+	o.Spool.Repeated = func(why string) { s.Warn("snapshot repeated with a raw copy: %s", why) }
 	if err := snapshot.CleanSpool(o.Spool.Dir); err != nil {
-		s.Note("warning: spool directory not cleaned: %v", err)
+		s.Warn("spool directory not cleaned: %v", err)
 	}
 	st, err := s.OpenStore(ctx)
 	if err != nil {
@@ -86,7 +86,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	}
 	o.Repo, err = s.OpenMeant(ctx, st, cmp.Or(s.Restored, cl.Name))
 	if o.Repo != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
-		s.Note("warning: %v", err)
+		s.Warn("%v", err)
 	} else if err != nil {
 		return o, err
 	}
@@ -96,15 +96,15 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	o.Chosen = func(m snapshot.Member) {
 		s.Note("snapshot from %s (%s): %s", m.Name, m.Endpoint, m.Note)
 		if !m.Quorum {
-			s.Note(
-				"warning: the cluster has no quorum: this backup may lack its last writes, or contain some " +
+			s.Warn(
+				"the cluster has no quorum: this backup may lack its last writes, or contain some " +
 					"that were never acknowledged")
 		}
 		noteV2Keys(ctx, s.Call, o.Cluster.Access, m.Endpoint)
 	}
-	o.Differs = func(warning string) { s.Note("WARNING: %s; see `%s`", warning, hint.F("{steward health}")) }
+	o.Differs = func(warning string) { s.Alert("%s; see `%s`", warning, hint.F("{steward health}")) }
 	o.Began = func(t object.Timeline, why string) {
-		s.Note("warning: timeline %s begins with this backup: %s; see `%s`", t, why,
+		s.Warn("timeline %s begins with this backup: %s; see `%s`", t, why,
 			hint.F("{steward backup list}"))
 	}
 	return o, nil
@@ -114,9 +114,9 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 func noteV2Keys(ctx context.Context, c *Call, access probe.Access, endpoint string) {
 	switch has, err := probe.V2Keys(ctx, access, endpoint); {
 	case has:
-		c.Note("warning: this cluster has keys of the v2 API, which no backup contains")
+		c.Warn("this cluster has keys of the v2 API, which no backup contains")
 	case errors.Is(err, probe.ErrV2Refused):
-		c.Note("warning: this cluster protects keys of the v2 API with a password, and no backup contains them")
+		c.Warn("this cluster protects keys of the v2 API with a password, and no backup contains them")
 	}
 }
 

@@ -80,9 +80,9 @@ func (s *Session) noteEtcdctlHabits() {
 		return
 	}
 	if s.Flags.CACert+s.Flags.Cert != "" && cl.TLS.CA+cl.TLS.Cert == "" {
-		s.Note("warning: the certificates are not used: the endpoints are plain http")
+		s.Warn("the certificates are not used: the endpoints are plain http")
 	}
 	if s.Flags.User != "" && s.Flags.User != cl.Username {
-		s.Note("warning: other users can see the password in --user, and hints omit it; prefer ETCDCTL_USER")
+		s.Warn("other users can see the password in --user, and hints omit it; prefer ETCDCTL_USER")
 	}
 }

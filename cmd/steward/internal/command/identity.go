@@ -124,7 +124,7 @@ func identityFrom(text string) ([]age.Identity, error) {
 // NoteUnpinned warns if other machines ignore what this one has recorded.
 func NoteUnpinned(s *Session, r *repo.Repo) {
 	if key, ignored := r.Trust().IgnoredElsewhere(); ignored {
-		s.Note("warning: other machines ignore this report: this machine's key is not pinned as a verifier")
+		s.Warn("other machines ignore this report: this machine's key is not pinned as a verifier")
 		s.Note("to pin it (see docs/backup/drills.md): %s",
 			hint.F("{steward backup trust add %s %s --verifier}", Hostname(), key))
 		s.Note("once any verifier is pinned, the masters' own verifications no longer count")

@@ -33,11 +33,11 @@ func (s *Session) Repository(ctx context.Context) (*repo.Repo, error) {
 	if bad := new(repo.IdentityError); r == nil || !errors.As(err, &bad) {
 		return r, err
 	}
-	s.Note("warning: %v", err)
+	s.Warn("%v", err)
 	if errors.Is(err, store.Unreadable) {
 		return r, nil
 	}
-	s.Note("warning: reading continues; put that file back from the bucket's versions or from a copy")
+	s.Warn("reading continues; put that file back from the bucket's versions or from a copy")
 	return r, nil
 }
 
@@ -106,10 +106,10 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 		return nil, failed
 	}
 	if warning != "" {
-		s.Note("warning: %s", warning)
+		s.Warn("%s", warning)
 	}
 	if policy.AllowUnsigned != "" {
-		s.Note("warning: signatures are not enforced: %s", policy.AllowUnsigned)
+		s.Warn("signatures are not enforced: %s", policy.AllowUnsigned)
 	}
 	s.Repos = append(s.Repos, r)
 	return r, err
@@ -152,16 +152,16 @@ func (s *Session) noteIgnored() {
 	}
 	for _, m := range all[:min(shown, len(all))] {
 		if m.Signed.State == trust.Unread {
-			s.Note("warning: ignored %s: it is unreadable", m.Key)
+			s.Warn("ignored %s: it is unreadable", m.Key)
 			continue
 		}
 		if m.Signed.State == trust.Forged && m.Signed.Host != "" {
-			s.Note("warning: ignored %s: it is signed by %s in another host's name", m.Key, m.Signed.Host)
+			s.Warn("ignored %s: it is signed by %s in another host's name", m.Key, m.Signed.Host)
 			continue
 		}
-		s.Note("warning: ignored %s: no trusted host has signed it (%s)", m.Key, m.Signed)
+		s.Warn("ignored %s: no trusted host has signed it (%s)", m.Key, m.Signed)
 	}
 	if more := len(all) - shown; more > 0 {
-		s.Note("warning: ignored %s for the same reason", term.Counted(more, "more object", "more objects"))
+		s.Warn("ignored %s for the same reason", term.Counted(more, "more object", "more objects"))
 	}
 }

@@ -18,7 +18,7 @@ func (s *Session) SafetyBackup(ctx context.Context) (*manifest.Manifest, error) 
 	if err != nil {
 		return nil, err
 	}
-	o.Repo = safety.Marking(o.Repo, func(err error) { s.Note("warning: %v", err) })
+	o.Repo = safety.Marking(o.Repo, func(err error) { s.Warn("%v", err) })
 	m, err := backup.Create(ctx, o)
 	if err != nil {
 		return nil, err

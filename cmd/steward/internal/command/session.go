@@ -63,7 +63,7 @@ func (c *Call) ResolveConfig() (*config.Config, error) {
 		return cfg, err
 	}
 	for i := range cfg.Clusters {
-		config.WarnOfLogin(&cfg.Clusters[i], func(warning string) { c.Note("warning: %s", warning) })
+		config.WarnOfLogin(&cfg.Clusters[i], func(warning string) { c.Warn("%s", warning) })
 	}
 	c.clusterOfEtcd = cfg.Selected()
 	return cfg, cmp.Or(c.checkAzureFlags(cfg), c.chooseVersions(cfg))
@@ -139,7 +139,7 @@ func (s *Session) SpoolDir() (string, error) {
 			return dir, nil
 		}
 		if !errors.Is(err, fs.ErrPermission) { // as for an ordinary user
-			s.Note("warning: spool directory not used: %v", err)
+			s.Warn("spool directory not used: %v", err)
 		}
 	}
 	return UserSpoolDir()

@@ -18,7 +18,7 @@ func needSigningKey(ctx context.Context, s *Session, r *repo.Repo) error {
 	}
 	catalog, err := repo.BackupCatalog(ctx, r)
 	if err == nil && len(catalog.Backups()) > 0 {
-		s.Note("warning: new signing key for a repository that has backups: %s", s.Config.Trust.KeyFile)
+		s.Warn("new signing key for a repository that has backups: %s", s.Config.Trust.KeyFile)
 		s.Note("keep it between runs, or name a lasting one with trust.key_file or --signing-key-file")
 	}
 	return err

@@ -114,7 +114,7 @@ func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.A
 // Warn prints the warnings about a file.
 func Warn(c *command.Call, f *anyfile.File) {
 	for _, w := range f.Warnings {
-		c.Note("warning: %s: %s", f.Name, w)
+		c.Warn("%s: %s", f.Name, w)
 	}
 }
 

@@ -176,7 +176,7 @@ func doctorVerdict(ctx context.Context, c *command.Call, log logs.Log, unread ..
 	}
 	for _, err := range unread {
 		if err != nil {
-			c.Note("warning: %v", err)
+			c.Warn("%v", err)
 		}
 	}
 	return command.Wanting(open[0].Next[0], "%s shows %s", log.Name, term.Counted(len(open), "problem", "problems"))

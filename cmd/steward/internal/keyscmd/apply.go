@@ -182,7 +182,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	}
 	err = r.execute(ctx)
 	if r.backupIsDefault {
-		s.Note("warning: a plain restore now defaults to backup %s, which has the state before this run; "+
+		s.Warn("a plain restore now defaults to backup %s, which has the state before this run; "+
 			"that ends when stewardd records this run, or once all keys are repaired, with: %s", r.Backup, hint.F("{steward backup create %s}",
 			s.RepeatEach(&s.Flags.Recipients, &s.Flags.NoEncryption)))
 	}

@@ -68,7 +68,7 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 	s, o := r.session, r.given
 	missing, last, err := r.countDeleted(ctx)
 	if err != nil {
-		s.Note("warning: cannot search for deleted keys: %v", err)
+		s.Warn("cannot search for deleted keys: %v", err)
 	}
 	if missing == 0 {
 		s.Note("this is the newest restore point; for earlier values: %s", o.historyOf(s.Call))

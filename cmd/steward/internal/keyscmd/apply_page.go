@@ -132,9 +132,9 @@ func (r *applyRun) noteTarget() {
 	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
 	switch warning := past.OtherClusterWarning(r.Point, r.cluster); {
 	case warning != "":
-		s.Note("%s", warning)
+		s.Warn("%s", warning)
 	case r.isNewest && !archived.Holds(r.Point.Timeline) && r.Compared > int64(r.Point.Revision):
-		s.Note("warning: the store lacks the cluster's last %s, so the keys may have had later values; %s",
+		s.Warn("the store lacks the cluster's last %s, so the keys may have had later values; %s",
 			term.Counted(int(r.Compared-int64(r.Point.Revision)), "revision", "revisions"), waitForLog)
 	}
 }
@@ -156,7 +156,7 @@ func (r *applyRun) checkQuota(ctx context.Context) error {
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{Metrics: true}) // before 3.6, only those tell the quota
 	if err != nil {
-		s.Note("warning: the keys may exceed etcd's quota, which could not be read: %v", err)
+		s.Warn("the keys may exceed etcd's quota, which could not be read: %v", err)
 		return nil
 	}
 	need, checked := (r.Bytes+perKey*int64(puts))*4/3, false // pages are not filled to the brim
@@ -169,7 +169,7 @@ func (r *applyRun) checkQuota(ctx context.Context) error {
 		}
 	}
 	if !checked {
-		s.Note("warning: the keys may exceed etcd's quota, which no member tells")
+		s.Warn("the keys may exceed etcd's quota, which no member tells")
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Po
 	o.OnlyMissing, o.Force = true, false
 	c.Note("using the last state before the %s, and creating only what is missing", nameDeletion(d))
 	if d.Upgrade != nil && d.Upgrade.Rollback > 0 {
-		c.Note("warning: Helm 3 cannot roll back once dropped objects exist again; to undo the upgrade: %s", r.undoOf(d))
+		c.Warn("Helm 3 cannot roll back once dropped objects exist again; to undo the upgrade: %s", r.undoOf(d))
 	}
 	c.NotePoint("", l.Resolved())
 	return stored.OpenObjects(ctx, l)

@@ -26,7 +26,7 @@ func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at poin
 	}
 	found, err := stored.FindDeletions(ctx, w, of...)
 	if err != nil { // the plan does not depend on older history
-		r.call.Note("warning: cannot search for deleted objects: %v", err)
+		r.call.Warn("cannot search for deleted objects: %v", err)
 		return
 	}
 	written := map[kube.Ref]bool{}
@@ -95,7 +95,7 @@ func (r *applyRun) reportRemaining(outcome error) error {
 		return command.WithLines(command.Wanting(advice,
 			"the newest restore point has nothing to restore; %s", text), lines)
 	}
-	r.call.Note("warning: %s; %s", text, advice)
+	r.call.Warn("%s; %s", text, advice)
 	for _, line := range lines {
 		r.call.Note("  %s", line)
 	}

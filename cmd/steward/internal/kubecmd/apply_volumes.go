@@ -22,7 +22,7 @@ func (r *applyRun) rescue(ctx context.Context, s *command.Session, env converge.
 ) error {
 	r.Deletions = all
 	for _, d := range all {
-		if s.Note("warning: %s", d.Warning); d.Obstacle != "" {
+		if s.Warn("%s", d.Warning); d.Obstacle != "" {
 			s.Note("  the deletion cannot be cancelled: %s", d.Obstacle)
 		} else if s.Flags.DryRun && r.given.cancel && d.Marked != nil {
 			s.Note("  a real run retains the volume, and then cancels the deletion; until then it is blocked")
@@ -42,7 +42,7 @@ func (r *applyRun) rescue(ctx context.Context, s *command.Session, env converge.
 	}
 	if r.triedCancel {
 		if err := r.cancelDeletions(ctx, s, open); err != nil {
-			s.Note("warning: the deletion was not cancelled: %v", err)
+			s.Warn("the deletion was not cancelled: %v", err)
 			s.Note("  %s", fail.AdviceOf(err).Or(hint.Plain("if the claim is still there, repeat the command, or follow the steps below")))
 		}
 	}
@@ -69,12 +69,12 @@ func (r *applyRun) retainVolumes(ctx context.Context, s *command.Session, env co
 	}
 	for _, d := range r.Deletions {
 		if d.Policy == "" {
-			s.Note("warning: volume %s is not retained: you may not read it, or it is gone", d.Volume.Name)
+			s.Warn("volume %s is not retained: you may not read it, or it is gone", d.Volume.Name)
 			continue
 		}
 		err := d.Retain(ctx)
 		if errors.Is(err, apply.ErrReleased) {
-			s.Note("warning: volume %s %v", d.Volume.Name, err)
+			s.Warn("volume %s %v", d.Volume.Name, err)
 		} else if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("retain volume %s: %w", d.Volume.Name, err))
 			continue
@@ -147,7 +147,7 @@ func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *p
 func (r *applyRun) warnOfUnretained(client *api.Client, err error) {
 	if err != nil && r.given.cancel {
 		volume := kube.Ref{Resource: "persistentvolumes", Name: "VOLUME"}
-		r.call.Note("warning: no volume was retained; to keep the data of a claim that is being deleted: %s",
+		r.call.Warn("no volume was retained; to keep the data of a claim that is being deleted: %s",
 			converge.Env{Kubectl: client.Kubectl}.SetPolicy(volume, "Retain"))
 	}
 }

@@ -91,7 +91,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 			term.Counted(l.Unread, "object", "objects"))
 	case len(l.Unmatched) > 0:
 		for _, q := range l.Unmatched[1:] {
-			s.Note("warning: %q not found", q.Name)
+			s.Warn("%q not found", q.Name)
 		}
 		return explainNoMatch(ctx, b, l.Unmatched[0])
 	}
@@ -116,7 +116,7 @@ func (o *getOptions) chooseOutput(c *command.Call) (err error) {
 func noteObjectProblems(c *command.Call, problems inspect.Problems, final string) {
 	shown := map[string]bool{"": true, final: true}
 	for _, p := range problems {
-		if c.Note("warning: %s", p); !shown[p.Hint] {
+		if c.Warn("%s", p); !shown[p.Hint] {
 			c.Note("hint: %s", hint.Parse(p.Hint))
 		}
 		shown[p.Hint] = true

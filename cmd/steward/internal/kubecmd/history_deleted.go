@@ -99,7 +99,7 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 	noteUnlisted(ctx, s.Call, found)
 	// A warning about a volume cannot wait, so a long list must not push it off the screen.
 	for _, w := range found.Warnings {
-		s.Note("warning: %s", w)
+		s.Warn("%s", w)
 	}
 	return o.conclude(ctx, s.Call, r, w, found.Period, o.deletionsVerdict(found, of.Query))
 }
@@ -197,11 +197,11 @@ func (d deletionRow) printDetails(p *term.Page) {
 // noteUnlisted names what a list cannot have, and what it leaves out.
 func noteUnlisted(ctx context.Context, c *command.Call, found *past.Deletions) {
 	if found.Unread != "" {
-		c.Note("warning: %s", found.Unread)
+		c.Warn("%s", found.Unread)
 	}
 	noteGaps(c, found.Period, "objects that were both created and deleted in a gap are not listed")
 	if found.Dropped > 0 {
-		c.Note("warning: only the last %d of %d deletions are listed; narrow the list with -n or --to-time",
+		c.Warn("only the last %d of %d deletions are listed; narrow the list with -n or --to-time",
 			deleted.MaxListed, deleted.MaxListed+found.Dropped)
 	}
 	var counts []string
@@ -226,6 +226,6 @@ func noteGaps(c *command.Call, p *past.Period, consequence string) {
 		}
 	}
 	if gaps > 0 {
-		c.Note("warning: the change log has %s; %s", term.Counted(gaps, "gap", "gaps"), consequence)
+		c.Warn("the change log has %s; %s", term.Counted(gaps, "gap", "gaps"), consequence)
 	}
 }

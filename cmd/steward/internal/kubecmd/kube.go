@@ -105,7 +105,7 @@ func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, q *so
 // noteUnread warns of objects that another API server keeps beside those of Kubernetes.
 func noteUnread(ctx context.Context, c *command.Call, r *kube.Reader, namespace string) {
 	if warning, err := r.Unread(ctx, namespace); err == nil && warning != "" {
-		c.Note("warning: %s", warning)
+		c.Warn("%s", warning)
 	}
 }
 

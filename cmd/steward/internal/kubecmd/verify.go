@@ -145,7 +145,7 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 			o.Restore.Time)
 	}
 	if err != nil {
-		s.Note("warning: cannot read the service account keys from the node kits: %v", err)
+		s.Warn("cannot read the service account keys from the node kits: %v", err)
 	}
 	if v.controlPlaneOnly {
 		return awaitControlPlane(ctx, s.Call, o)

@@ -88,7 +88,7 @@ func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, sto
 	o.Restore = v.describeRestore(l, records, running)
 	o.Map, err = planner.MapFrom(s.StateDir(), l.Snapshot)
 	if err != nil && !errors.Is(err, fs.ErrPermission) { // only root has restored a kit
-		s.Note("warning: %v", err)
+		s.Warn("%v", err)
 	}
 	return objects, nil
 }

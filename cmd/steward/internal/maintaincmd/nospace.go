@@ -65,11 +65,11 @@ func (o *nospaceOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	for _, g := range u.etcd.Space().Narrow(u.view, plan.Defrag) { // compaction may reduce the data in use
-		s.Note("warning: %s: without room it cannot be defragmented, and the alarm stays; %s", g,
+		s.Warn("%s: without room it cannot be defragmented, and the alarm stays; %s", g,
 			hint.Parse(g.Safe))
 	}
 	if plan.Needed && s.Config.Store == "" && !o.noBackup {
-		s.Note("warning: no backup is taken first; name a store for one with --store")
+		s.Warn("no backup is taken first; name a store for one with --store")
 	}
 	withBackup := s.Config.Store != "" && !o.noBackup
 	if plan.Needed {

@@ -110,7 +110,7 @@ func freeSpace(m *host.Machine) maintain.FreeSpace {
 func (u *upkeep) requirePassed(gates []gate.Gate) error {
 	forced, err := gate.Pass(gates, u.force, nil)
 	for _, line := range forced {
-		u.Note("warning: %s", line)
+		u.Warn("%s", line)
 	}
 	if err == nil {
 		return nil
@@ -141,7 +141,7 @@ func (u *upkeep) recordedThrough(ctx context.Context) (int64, error) {
 	case err == nil:
 		return 0, nil
 	case u.force != "":
-		u.Note("warning: cannot determine how far changes are recorded: %v", err)
+		u.Warn("cannot determine how far changes are recorded: %v", err)
 		return 0, nil
 	}
 	return 0, fail.Hint(fmt.Errorf("determine how far changes are recorded: %w", err),
@@ -177,7 +177,7 @@ func (u *upkeep) exclusively(ctx context.Context, f func() error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	u.Note("warning: the store cannot be used to lock out a second operator: %v", err)
+	u.Warn("the store cannot be used to lock out a second operator: %v", err)
 	return f()
 }
 

@@ -44,7 +44,7 @@ func awaitControlPlane(ctx context.Context, s *command.Session, b membership.Bas
 			err = awaitAPIServer(ctx, control, w, s.Note, readyWithin)
 		}
 		if err != nil {
-			s.Note("WARNING: %s is not ready: %v; check its log, then: %s", w.Label(), err,
+			s.Alert("%s is not ready: %v; check its log, then: %s", w.Label(), err,
 				hint.F("{steward kube verify}"))
 			return
 		}

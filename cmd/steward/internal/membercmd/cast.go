@@ -36,7 +36,7 @@ func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 			fmt.Errorf("this machine is %s, but at %s, not at %s", b.Adds.Name, moved, b.Adds.PeerURL),
 			m.againAt(b, moved))
 	case moved != "":
-		m.Note("warning: this machine is %s, but at %s; to make it the member, instead: %s", b.Adds.Name, moved,
+		m.Warn("this machine is %s, but at %s; to make it the member, instead: %s", b.Adds.Name, moved,
 			m.againAt(b, moved))
 	}
 	switch {

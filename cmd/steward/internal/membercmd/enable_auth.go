@@ -37,7 +37,7 @@ func enableAuth(ctx context.Context, s *command.Session) error {
 		err = enableAuthAt(ctx, pb.NewAuthClient(conn), access.Password)
 	}
 	if errors.Is(err, rpctypes.ErrAuthFailed) { // a changed password must not keep a pod unready
-		s.Note("warning: etcd refuses this password")
+		s.Warn("etcd refuses this password")
 	} else if err != nil {
 		return err
 	}

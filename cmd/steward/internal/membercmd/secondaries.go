@@ -52,7 +52,7 @@ func replaceOthers(ctx context.Context, s *command.Session, b membership.Basis, 
 		case target.Cluster != "" || ctx.Err() != nil:
 			return fmt.Errorf("%s is a member again, but not %s: %w", b.Adds.Name, e.Member(), err)
 		default:
-			s.Note("warning: %s is not replaced: %v", e.Member(), err)
+			s.Warn("%s is not replaced: %v", e.Member(), err)
 		}
 	}
 	return nil

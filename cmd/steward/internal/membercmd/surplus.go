@@ -49,7 +49,7 @@ func guardData(s *command.Session, site *act.Site, p *plan.Plan, accepted bool) 
 		_, wasSilent := p.Step(step.ConfirmDead)
 		wasForced := p.Kind == membership.KindReplace && !wasSilent
 		if accepted || wasForced || site.Host.SetAside || found.IsExplained(ctx, s.Silent().Repository) {
-			s.Note("WARNING: %v; they stay only in that directory, which is renamed", found)
+			s.Alert("%v; they stay only in that directory, which is renamed", found)
 			warned = true
 			return nil
 		}

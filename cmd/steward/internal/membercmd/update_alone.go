@@ -51,7 +51,7 @@ func readdressOnlyMember(ctx context.Context, s *command.Session, member, peerUR
 		}
 	})
 	if len(edit.Unsigned) > 0 {
-		s.Note("warning: these certificates lack the new address, and their CA's key is not here: %s",
+		s.Warn("these certificates lack the new address, and their CA's key is not here: %s",
 			strings.Join(edit.Unsigned, ", "))
 	}
 	if err != nil || s.Flags.DryRun {
@@ -115,7 +115,7 @@ func restartControlPlane(ctx context.Context, s *command.Session) error {
 	}
 	err = errors.Join(err, inplace.RestartStale(ctx, m, s.Note))
 	if err != nil && ctx.Err() == nil {
-		s.Note("WARNING: Kubernetes may not work at the new address: %v", err)
+		s.Alert("Kubernetes may not work at the new address: %v", err)
 	}
 	return ctx.Err()
 }

@@ -52,7 +52,7 @@ func (o *closeOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if st, err := all.Store.Status(ctx, id); err == nil {
 		for _, step := range st.Underway() {
-			s.Note("warning: step %s has begun on %s and has not ended: make sure that it is not running any more before you make another plan",
+			s.Warn("step %s has begun on %s and has not ended: make sure that it is not running any more before you make another plan",
 				step.Name, step.Host)
 		}
 	}

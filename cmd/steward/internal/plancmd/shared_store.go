@@ -24,7 +24,7 @@ func SharingWarning(s *command.Session) string {
 
 func (a *Plans) noteSharing(p *plan.Plan) {
 	if warning := SharingWarning(a.Session); warning != "" && len(p.Parties()) > 1 && !a.OneMachine {
-		a.Note("warning: %s", warning)
+		a.Warn("%s", warning)
 	}
 }
 

@@ -53,7 +53,7 @@ func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.R
 			return err
 		}
 		for _, name := range facts.Unknown(typed) {
-			c.Note("warning: no member is known by the name %q", name)
+			c.Warn("no member is known by the name %q", name)
 		}
 		r.wishes = facts.Answered(r.wishes) // the next start must not depend on hearing them again
 		choice := incident.InPod(facts, r.wishes)

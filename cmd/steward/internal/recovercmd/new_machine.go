@@ -60,7 +60,7 @@ func (r *run) noteUnusedCard() {
 		switch {
 		case !r.wishes.HasCard || !m.facts.Store.Configured || m.facts.CardUnwritten:
 		case m.facts.IsOlder:
-			r.Note("warning: using the settings of %s, which release 0.6.0 does not compare with the card", m.name)
+			r.Warn("using the settings of %s, which release 0.6.0 does not compare with the card", m.name)
 		default:
 			configured = append(configured, m.name)
 		}

@@ -138,13 +138,13 @@ func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
 	for _, names := range []*[]string{&r.options.gone, &r.options.wiped} {
 		for _, name := range *names {
 			if isUnused(name) {
-				r.Note("warning: no voter is named %q, only %s", name, strings.Join(known, ", "))
+				r.Warn("no voter is named %q, only %s", name, strings.Join(known, ", "))
 			}
 		}
 		*names = slices.DeleteFunc(slices.Clone(*names), isUnused) // hints repeat the flags
 	}
 	if r.options.use != "" && c.Action == incident.AskHistory {
-		r.Note("warning: no history is named %q", r.options.use)
+		r.Warn("no history is named %q", r.options.use)
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *run) remember(ctx context.Context, c incident.Choice) {
 		}
 		_, err := m.Do(ctx, step, m.lent, ignorePlan)
 		if err != nil { // a full disk must not prevent a repair
-			r.Note("warning: a later run may not know which voters are out: %v", err)
+			r.Warn("a later run may not know which voters are out: %v", err)
 		}
 	}
 }
@@ -259,7 +259,7 @@ func (r *run) preview(ctx context.Context, c incident.Choice) error {
 	case err == nil:
 		c.Does = "Restore all masters to " + out.Point + ". The plan shows what that loses."
 	case lacksSecret && fail.ExitCode(err) != fail.Unsafe && ctx.Err() == nil:
-		r.Note("warning: the restore point was NOT CHECKED: %v", err)
+		r.Warn("the restore point was NOT CHECKED: %v", err)
 	default:
 		return err
 	}

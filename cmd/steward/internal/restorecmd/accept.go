@@ -37,7 +37,7 @@ func isOutsider(ctx context.Context, s *command.Session) bool {
 func warnOutsider(ctx context.Context, s *command.Session) bool {
 	outsider := isOutsider(ctx, s)
 	if outsider {
-		s.Note("warning: %s", restore.OutsiderWarning)
+		s.Warn("%s", restore.OutsiderWarning)
 	}
 	return outsider
 }

@@ -232,7 +232,7 @@ func (d *dataDirOptions) inspect(ctx context.Context, db string, first revision.
 
 // confirmStaleCaches asks before a Kubernetes database is restored without a bump. --yes is no answer.
 func (d *dataDirOptions) confirmStaleCaches(ctx context.Context, c *command.Call, warning string) error {
-	c.Note("warning: %s", warning)
+	c.Warn("%s", warning)
 	switch {
 	case d.allowStaleCaches:
 		return nil

@@ -98,7 +98,7 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 		return fail.Hint(fmt.Errorf("the drill has succeeded, but is not recorded: %w", unrecorded),
 			"allow writing to coordination/drills/ (the role restore of docs/reference/security.md)")
 	} else {
-		s.Note("warning: %v", unrecorded)
+		s.Warn("%v", unrecorded)
 	}
 	if res.OK {
 		return nil
@@ -113,7 +113,7 @@ func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
 	defer cancel()
 	switch drop, err := keydrop.Find(bounded, d.at, d.deletions.view); {
 	case drop != nil:
-		s.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left.", drop.Left, drop.Before.Keys)
+		s.Alert("MOST KEYS ARE GONE at this point: %d of %d are left.", drop.Left, drop.Before.Keys)
 		s.Note("  They were there at revision %d.", drop.Before.Revision)
 	case err != nil && ctx.Err() == nil:
 		s.Note("not checked whether most keys were deleted before this point: %v", err)
@@ -126,7 +126,7 @@ func warnOfLayout(s *command.Session) {
 	own, _ := m.Named(s.EtcdName())
 	err := act.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
 	if err != nil {
-		s.Note("warning: the backup is sound, but a restore would refuse this machine: %s",
+		s.Warn("the backup is sound, but a restore would refuse this machine: %s",
 			hint.Join("; ", hint.Plain(err.Error()), fail.AdviceOf(err)))
 	}
 }

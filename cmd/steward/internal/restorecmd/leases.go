@@ -122,7 +122,7 @@ func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.
 		return fail.Refused(fmt.Errorf("cannot tell which leases have changed: %w", err),
 			"end every lease with --end-leases all, or leave the flag out")
 	case err != nil && len(stale) > 0:
-		s.Note("warning: more locks may have changed their holder: %v", err)
+		s.Warn("more locks may have changed their holder: %v", err)
 	case errors.Is(err, past.ErrNeedsDatabase):
 		c.warning = fmt.Sprintf("not checked whether locks have changed their holder: %.200v; to search them anyway and end their leases, add --end-leases changed", err)
 	case err != nil:
@@ -225,8 +225,8 @@ func noteLeases(s *command.Session, l past.Leases, stale []int64, later string) 
 		shown = keys[:min(len(keys), lossRows)]
 	}
 	s.Bars.Erase()
-	s.Note("WARNING: the restore point has keys whose lease has lost them since,")
-	s.Note("as %s shows:", later)
+	s.Alert("the restore point has keys whose lease has lost them since.")
+	s.Note("As %s shows:", later)
 	fates := map[past.Fate]string{
 		past.Taken: "has another holder now", past.Gone: "is gone now", past.Kept: "shares the lease",
 	}

@@ -19,6 +19,6 @@ func rememberLeftOut(s *command.Session, b cluster.Basis) {
 	}
 	err = leftout.Save(s.StateDir(), r)
 	if err != nil {
-		s.Note("warning: steward health will not notice if members that were left out return: %v", err)
+		s.Warn("steward health will not notice if members that were left out return: %v", err)
 	}
 }

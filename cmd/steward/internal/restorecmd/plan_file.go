@@ -127,7 +127,7 @@ func (o *planOptions) restoreLocally(ctx context.Context, s *command.Session,
 			s.Repos, s.Config.Store = nil, ""
 		}
 		if failed := local.Close(opened); failed != nil {
-			s.Note("warning: %v", failed)
+			s.Warn("%v", failed)
 		}
 	}()
 	// A new spool directory changes the default place of the signing key, which later commands must find.

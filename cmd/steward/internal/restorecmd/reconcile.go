@@ -91,7 +91,7 @@ func (f finishedRestore) verifyKubernetes(ctx context.Context, m *host.Machine) 
 	// Another exit code than 3, or the hint to allow more time, would suggest that the restore be repeated.
 	switch {
 	case why != "":
-		f.Note("warning: Kubernetes is NOT VERIFIED: %s", why)
+		f.Warn("Kubernetes is NOT VERIFIED: %s", why)
 		return false, nil
 	case err == nil:
 		return true, nil

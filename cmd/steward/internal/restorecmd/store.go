@@ -86,7 +86,7 @@ func followPlan(ctx context.Context, s *command.Session) error {
 	if err := command.SwitchStore(s, names[0]); err != nil {
 		return err
 	}
-	s.Note("WARNING: the restore was planned in COPY %s (%s), which may be older than the first store",
+	s.Alert("the restore was planned in COPY %s (%s), which may be older than the first store",
 		names[0], s.Config.Store)
 	return nil
 }

@@ -315,7 +315,7 @@ func (s survivors) running(ctx context.Context, urls []string) (all []survivor.R
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
-		s.Note("warning: the other members were not asked: %v", err)
+		s.Warn("the other members were not asked: %v", err)
 		return nil
 	}
 	for _, a := range v.Answering() {

@@ -108,7 +108,7 @@ func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 	} else if side != "" || h.Relation != survivor.Forked {
 		next = s.next(r)
 	}
-	s.Note("warning: %s has the cluster's secrets in plain text; remove it after the restore", r.File)
+	s.Warn("%s has the cluster's secrets in plain text; remove it after the restore", r.File)
 	return s.Answer(struct {
 		survivor.Result
 		History *survivor.History `json:"history,omitempty"`

@@ -116,7 +116,7 @@ func (s survivors) restoreAlone(ctx context.Context, o survivor.Options) (opened
 		}
 		release := func() {
 			if !s.Given(&s.to) && os.Remove(r.File) != nil {
-				s.Note("warning: cannot remove %s, which has secrets in plain text", r.File)
+				s.Warn("cannot remove %s, which has secrets in plain text", r.File)
 			}
 		}
 		return snapshotFile{planner.File{Name: r.Best().Path, Origin: "the survivor"}, r.File, release},

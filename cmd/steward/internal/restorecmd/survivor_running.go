@@ -37,7 +37,7 @@ func (s survivors) findProgram(ctx context.Context, o *survivor.Options) error {
 	if (err != nil || v == nil) && own.Container && s.etcdBinary == "" {
 		copied, failed := s.copyProgram(own)
 		if failed != nil {
-			s.Note("warning: etcd's program was not copied from its container: %v", failed)
+			s.Warn("etcd's program was not copied from its container: %v", failed)
 		}
 		if disk.Exists(copied) {
 			o.Programs = append(o.Programs, copied)

@@ -87,7 +87,7 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	}
 	for _, w := range c.finder.VolumeWarnings() {
 		if c.isNews(w) {
-			s.Note("WARNING: after the restore, %s", w)
+			s.Alert("after the restore, %s", w)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
@@ -99,14 +99,14 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 			others = append(others, term.Clean(d.Name))
 			continue
 		}
-		s.Note("WARNING: %s is being deleted at this point, since %s.", d.Ref, term.Time(d.Began))
+		s.Alert("%s is being deleted at this point, since %s.", d.Ref, term.Time(d.Began))
 		if deleted.IsContainer(d.Ref) {
 			s.Note("  Kubernetes will finish that, and delete all its objects.")
 		}
 		c.offerEarlier(ctx, s, d)
 	}
 	if others != nil {
-		s.Note("WARNING: %d more in between: %.300s", len(others), strings.Join(others, ", "))
+		s.Alert("%d more in between: %.300s", len(others), strings.Join(others, ", "))
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 func (u *setupRun) chooseCAKeys(ctx context.Context) error {
 	cl, include := &u.before.Clusters[0], u.options.caKeys
 	if owner := u.Machine().Owner; include && owner != nil && owner.Token() == "" && owner.Controller == nil {
-		u.Note("warning: --ca-keys has no effect here: no node kit is stored on %s", owner.Name)
+		u.Warn("--ca-keys has no effect here: no node kit is stored on %s", owner.Name)
 	}
 	switch encrypted := len(u.enrollment.Roster.Settings.Recipients) > 0; {
 	case include && !encrypted:

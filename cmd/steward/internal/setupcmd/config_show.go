@@ -53,11 +53,11 @@ func configShow(_ context.Context, s *command.Session) error {
 	out := shownConfig{File: cfg.Path(), Settings: cfg.Effective(), Machine: showMachine(s.Machine())}
 	var err error
 	if out.PublicKey, err = cfg.PublicKey(); err != nil {
-		s.Note("warning: signing key of this machine: %v", err)
+		s.Warn("signing key of this machine: %v", err)
 	}
 	for i := range cfg.Clusters {
 		if err := cfg.Clusters[i].CheckEtcd(); err != nil {
-			s.Note("warning: %s", strings.ReplaceAll(err.Error(), "\n", "; "))
+			s.Warn("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 	}
 	if !s.JSON() {

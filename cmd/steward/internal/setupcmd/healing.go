@@ -11,7 +11,7 @@ func (u *setupRun) offerHealing(context.Context) error {
 	cl := &u.before.Clusters[0]
 	switch owner := u.Machine().Owner; {
 	case owner != nil && u.options.heal:
-		u.Note("warning: --heal has no effect here: %s manages the members of this etcd", owner.Name)
+		u.Warn("--heal has no effect here: %s manages the members of this etcd", owner.Name)
 	case u.Given(&u.options.heal):
 		u.answers.Heal = &u.options.heal
 	case cl.HealingChosen():

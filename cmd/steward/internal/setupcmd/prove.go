@@ -66,7 +66,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	u.proveSecondaries(ctx)
 	err = out.addCard(ctx, u.Session, r)
 	if err != nil {
-		u.Note("warning: no recovery card: %v", err)
+		u.Warn("no recovery card: %v", err)
 	}
 	return provision.Finish()
 }

@@ -53,7 +53,7 @@ func (u *setupRun) joinRetentionOf(ctx context.Context, name string, own *config
 		return fmt.Errorf("read the retention of cluster %s: %w", name, err)
 	}
 	if first == nil {
-		u.Note("warning: the retention of cluster %s is unknown: if the other masters have set one, copy it to %s",
+		u.Warn("the retention of cluster %s is unknown: if the other masters have set one, copy it to %s",
 			name, config.DefaultPath)
 		return nil
 	}
@@ -72,7 +72,7 @@ func (u *setupRun) joinRetentionOf(ctx context.Context, name string, own *config
 		u.Note("retention of cluster %s, from %s: %s (%s)", name, first.Host, joined.Policy, joined.Timezone)
 	}
 	if joined != offered {
-		u.Note("warning: %s has another retention for cluster %s than this machine: %s", first.Host, name, first)
+		u.Warn("%s has another retention for cluster %s than this machine: %s", first.Host, name, first)
 	}
 	return nil
 }

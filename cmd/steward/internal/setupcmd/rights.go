@@ -42,7 +42,7 @@ func (u *setupRun) keepHardened(ctx context.Context) error {
 		return nil
 	}
 	const advice = "pass keys with only the role backup (docs/start/hardening.md): --s3-keys-file FILE"
-	u.Note("warning: the cluster is hardened, but these S3 keys can %s backups", strings.Join(rights, " and "))
+	u.Warn("the cluster is hardened, but these S3 keys can %s backups", strings.Join(rights, " and "))
 	u.Note("  %s", advice)
 	if !u.Interactive() || u.Flags.Yes || u.result.DryRun {
 		return nil

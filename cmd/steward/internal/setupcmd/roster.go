@@ -61,7 +61,7 @@ func (u *setupRun) pinMasters(ctx context.Context) (err error) {
 
 func (u *setupRun) warnOfPins() {
 	if len(u.answers.Hosts) > len(u.before.Trust.Hosts) {
-		u.Note("warning: --pin ignores the backups of masters that have not joined, and the verifications " +
+		u.Warn("--pin ignores the backups of masters that have not joined, and the verifications " +
 			"and drills of machines that are not in trust.verifiers (docs/start/hardening.md)")
 	}
 }

@@ -64,7 +64,7 @@ func (u *setupRun) findSecondaries(ctx context.Context) error {
 		cl := &u.before.Clusters[i+1]
 		// A card names no endpoints. Without the etcd, stewardd would not start.
 		if len(cl.Endpoints) == 0 && u.before.EtcdOf(cl, m) == nil {
-			u.Note("warning: this machine has no %s, so it takes NO BACKUPS of it", cl.Secondary)
+			u.Warn("this machine has no %s, so it takes NO BACKUPS of it", cl.Secondary)
 			u.result.LeftOut = append(u.result.LeftOut, leftOutEtcd{cl.Secondary, "it is not on this machine"})
 			u.Note("once it runs here: %s", hint.F("{steward setup --etcd %s}", cl.Secondary))
 			u.answers.Absent = append(u.answers.Absent, cl.Name)
@@ -94,7 +94,7 @@ func (u *setupRun) findSecondaries(ctx context.Context) error {
 		case named || ctx.Err() != nil:
 			return fmt.Errorf("%s: %w", e.Name, err)
 		default: // the first cluster matters more
-			u.Note("warning: %s gets NO BACKUPS: %v", e.Name, err)
+			u.Warn("%s gets NO BACKUPS: %v", e.Name, err)
 			u.result.LeftOut = append(u.result.LeftOut, leftOutEtcd{e.Name, err.Error()})
 			u.Note("to add it later: %s", hint.F("{steward setup --etcd %s}", e.Name))
 		}

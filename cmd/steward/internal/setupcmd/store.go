@@ -90,7 +90,7 @@ func (u *setupRun) testStore(ctx context.Context) error {
 	}
 	u.Note("store tested: %s", u.repo.Store())
 	if can.Unconditional() {
-		u.Note("warning: the store has no conditional writes, so it cannot hold a lock (docs/backup/stores.md):")
+		u.Warn("the store has no conditional writes, so it cannot hold a lock (docs/backup/stores.md):")
 		u.Note("  backups, verification and the restore of one master work; set up one master at a time")
 		u.Note("  only the host in prune.host removes old backups")
 		u.Note("  plans of several hosts are refused; %s", planstore.WithoutLock)

@@ -22,7 +22,7 @@ func (u *setupRun) checkShare(context.Context) error {
 		return nil
 	}
 	if u.machine.LocksLocally(dir) {
-		u.Note("warning: other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
+		u.Warn("other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
 	}
 	return provision.CheckShare(dir, u.result.DryRun)
 }
@@ -33,7 +33,7 @@ func (u *setupRun) warnOfLayout(context.Context) error {
 	for i := range m.Etcds {
 		err := act.CheckLayout(m, &m.Etcds[i])
 		if err != nil {
-			u.Note("warning: a restore would refuse this machine: %v; %s", err, fail.HintOf(err))
+			u.Warn("a restore would refuse this machine: %v; %s", err, fail.HintOf(err))
 		}
 	}
 	return nil

@@ -42,7 +42,7 @@ func (src *Source) chooseSide(ctx context.Context, c *listedCopy) error {
 	before, after, earlier := c.comparison.Before, c.comparison.After, src.Point
 	onlyAfter := earlier.Time.After(before.Time) || earlier.Revision > before.Revision
 	if src.takesDefault() && (onlyAfter || !src.needsFirst()) {
-		src.session.Note("WARNING: the backups have a break in history: %s", c.cause())
+		src.session.Alert("the backups have a break in history: %s", c.cause())
 		if onlyAfter {
 			return nil
 		}

@@ -116,7 +116,7 @@ func ChooseStore(ctx context.Context, s *command.Session, q Request) (_ *Source,
 	if src.FirstDown = copies.Down(found.why); src.FirstDown {
 		problem = "is unreachable"
 	}
-	s.Note("WARNING: the first store %s: %v", problem, found.why)
+	s.Alert("the first store %s: %v", problem, found.why)
 	return src, src.useCopy(found.copy)
 }
 
@@ -134,7 +134,7 @@ func (src *Source) useCopy(c *listedCopy) error {
 	src.inventory = c.inventory
 	src.CopyWarning = fmt.Sprintf("USING COPY %s (%s), WHICH MAY BE OLDER: its newest data are of %s, %s ago",
 		c.name, s.Config.Store, term.Time(c.end.Time), term.Age(time.Since(c.end.Time)))
-	s.Note("WARNING: %s", src.CopyWarning)
+	s.Alert("%s", src.CopyWarning)
 	s.Note("to use only the first store, add --store %s", copies.First)
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/term"
 )
 
 // comparePatience is how long a copy may be silent while the first store has the point.
@@ -102,7 +103,7 @@ func isNewest(p point.Point) bool {
 // without the point is better than none: it names its nearest restore points.
 func (q stores) standIn(ctx context.Context, down bool) *listedCopy {
 	all := q.eachCopy(func(name string) (*listedCopy, error) { return q.list(ctx, name) },
-		func(name string, why error) { q.note("warning: copy %s cannot be used: %v", name, why) })
+		func(name string, why error) { term.Warn(q.note, "copy %s cannot be used: %v", name, why) })
 	for _, c := range all {
 		if q.lack(ctx, c.inventory) == nil {
 			return c
@@ -128,7 +129,7 @@ func (q stores) contradicting(ctx context.Context, first *inventory.Inventory) *
 		})
 	}, func(name string, why error) {
 		if !errors.Is(why, inventory.ErrNone) {
-			q.note("warning: copy %s was not compared with the first store: %v", name, why)
+			term.Warn(q.note, "copy %s was not compared with the first store: %v", name, why)
 		}
 	})
 	for _, c := range all {
@@ -138,7 +139,7 @@ func (q stores) contradicting(ctx context.Context, first *inventory.Inventory) *
 		case c.comparison.Cause != "":
 			return c
 		case c.comparison.Doubt != "":
-			q.note("warning: copy %s may have more: %s; --store %[1]s selects it", c.name, c.comparison.Doubt)
+			term.Warn(q.note, "copy %s may have more: %s; --store %[1]s selects it", c.name, c.comparison.Doubt)
 		}
 	}
 	return nil

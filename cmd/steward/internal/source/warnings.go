@@ -33,7 +33,7 @@ func (src *Source) warnOfSpool(at *point.Located) {
 		return
 	}
 	if last := spooled.Through(cl.ChangesDir())[at.Timeline]; last > at.Top {
-		s.Note("WARNING: changes up to revision %d are only in this machine's spool.", last)
+		s.Alert("changes up to revision %d are only in this machine's spool.", last)
 		s.Note("  The store ends at %d. To upload them first: %s", at.Top, hint.F("{systemctl start stewardd}"))
 	}
 }
@@ -48,7 +48,7 @@ func (src *Source) warnOfDrop(ctx context.Context, at *point.Located) {
 	case err != nil:
 		s.Note("not checked whether most keys were deleted before this point: %v", err)
 	case d != nil:
-		s.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left.", d.Left, d.Before.Keys)
+		s.Alert("MOST KEYS ARE GONE at this point: %d of %d are left.", d.Left, d.Before.Keys)
 		s.Note("  Before the drop: %s", wayBack(ctx, src.inventory, at, d.Before))
 	}
 }
@@ -93,17 +93,17 @@ func WarnOfBreaks(ctx context.Context, s *command.Session, r *repo.Repo) (warned
 	case inv.Branched() && !inv.History.Established():
 		return false, errors.New("no manifest is readable and trusted")
 	case len(breaks) == 0 && why != "":
-		s.Note("WARNING: data may be lost: %s", why)
+		s.Alert("data may be lost: %s", why)
 		s.Note("if this cluster has the right data, repeat the command with --adopt")
 		return true, errors.New(why)
 	case len(breaks) == 0:
 		return false, nil
 	case breaks[0].Stray != "": // this backup is of the other cluster, which needs no decision
-		s.Note("WARNING: the etcd on %s has another history, and is not backed up: %s; see `%s`", breaks[0].Stray,
+		s.Alert("the etcd on %s has another history, and is not backed up: %s; see `%s`", breaks[0].Stray,
 			breaks[0].Cause, hint.F("{steward health}"))
 		return true, nil
 	}
-	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
+	s.Alert("the backups have a break in history: %s", breaks[0].Cause)
 	s.Note("  before the break: %s", breaks[0].Before)
 	for _, b := range breaks {
 		s.Note("  after the break: %s", b.After)

@@ -29,7 +29,7 @@ func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *iss
 		Warn: func(format string, a ...any) {
 			if text := fmt.Sprintf(format, a...); !warned[text] {
 				warned[text] = true
-				s.Note("warning: %s", text)
+				s.Warn("%s", text)
 			}
 		},
 	}

@@ -145,7 +145,7 @@ func (a recoverAnswer) carryOut(ctx context.Context, s *command.Session, r *repa
 		err = a.Kubernetes.restartParts(ctx, s, a.Quorum)
 	}
 	if !r.Listed() {
-		s.Note("warning: the member list is from this machine's settings, and may be incomplete")
+		s.Warn("the member list is from this machine's settings, and may be incomplete")
 	}
 	if err = cmp.Or(err, s.Answer(a, a.printRecovery), a.Kubernetes.leaveTasks(s)); err != nil {
 		return err
