@@ -156,7 +156,7 @@ func (p *Plan) sizeNotes(size int64) (notes []string) {
 			term.Bytes(size), compactcopy.DescribeQuota(quota)))
 	}
 	if warning := compactcopy.QuotaWarning(size, quota, history, "without --bump-revision 0"); warning != "" {
-		notes = append(notes, "WARNING: "+warning)
+		notes = append(notes, warning)
 	}
 	return notes
 }

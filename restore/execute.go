@@ -32,7 +32,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 		switch e := pl.removeWorkDirs(); {
 		case e == nil:
 		case err == nil:
-			res.addNote("cannot remove the working directory: %v", e)
+			res.Warn("cannot remove the working directory: " + e.Error())
 		default:
 			err = errors.Join(err, e)
 		}
@@ -59,7 +59,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	}
 	o.beforeStep("record")
 	res = p.newResult(report, hash)
-	res.Notes = append(res.Notes, p.sizeNotes(db.Size())...)
+	res.Warn(p.sizeNotes(db.Size())...)
 	res.Seconds = time.Since(began).Seconds()
 	if !o.Clone {
 		p.recordSuccessor(ctx, &res)

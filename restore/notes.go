@@ -9,25 +9,28 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/lineage"
 )
 
-// restartClients is needed because etcd's default token names an index of the raft log. etcd waits for that
-// index before it rejects the token, and the log of a restored cluster begins again.
-const restartClients = "restart all clients afterwards, or their requests will hang"
+// authEnabled asks for a restart because etcd's default token names an index of the raft log. etcd waits for
+// that index before it rejects the token, and the log of a restored cluster begins again.
+const authEnabled = "authentication is enabled in this backup, with the users and passwords of that time; " +
+	"restart all clients afterwards, or their requests will hang"
 
 func (t *Target) addNote(format string, a ...any) {
 	t.Notes = append(t.Notes, fmt.Sprintf(format, a...))
 }
 
-// routineNotes are those of a plan's notes that warn of nothing. A summary leaves them out.
-type routineNotes = aside.Value[[]string] //nolint:unused // aside.Of reads it
-
+// addRoutineNote adds a note that warns of nothing. Every other note of a plan is a warning.
 func (p *Plan) addRoutineNote(note string) {
-	p.Notes = append(p.Notes, note)
-	routine := aside.Of(p)
-	*routine = append(*routine, note)
+	p.Notes, p.routine = append(p.Notes, note), append(p.routine, note)
+}
+
+// Warnings returns the notes that a person should read before the restore. Its [Result] keeps them.
+func (p *Plan) Warnings() []string { return without(p.Notes, p.routine) }
+
+func without(notes, some []string) []string {
+	return slices.DeleteFunc(slices.Clone(notes), func(n string) bool { return slices.Contains(some, n) })
 }
 
 // noteManifest adds notes about the manifest.
@@ -38,8 +41,7 @@ func (p *Plan) noteManifest(m *manifest.Manifest) {
 				"never acknowledged")
 	}
 	if m.Database.AuthEnabled {
-		p.addNote("authentication is enabled in this backup, with the users and passwords of that time; %s",
-			restartClients)
+		p.addNote(authEnabled)
 	}
 	if f := m.MadeFrom; f != nil {
 		p.addNote(

@@ -79,7 +79,7 @@ type Plan struct {
 
 	standbyNotes []string // why the standby is not used
 	standbyMoved bool
-	routineNotes //nolint:unused // aside.Of reads it
+	routine      []string // those of Notes that are no warnings
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump
 	gap         string

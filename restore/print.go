@@ -25,6 +25,12 @@ func (l *fieldList) addAll(name string, values []string) {
 	}
 }
 
+// addNotes ends with the warnings among the notes, unless the reader has seen them.
+func (l *fieldList) addNotes(page *term.Page, notes, warnings []string) {
+	l.addAll("Note", without(notes, warnings))
+	l.addAll("Warning", page.NewWarnings(warnings...))
+}
+
 // Print prints the plan for people.
 func (p *Plan) Print(page *term.Page) {
 	l := slices.Concat(p.Source.fields(time.Now()), p.Source.details())
@@ -55,7 +61,7 @@ func (p *Plan) Print(page *term.Page) {
 	for _, dir := range p.Leftovers {
 		l.add("Removed first", "%s, left by an interrupted restore", dir)
 	}
-	l.addAll("Note", p.Notes)
+	l.addNotes(page, p.Notes, p.Warnings())
 	page.Fields(l...)
 }
 
@@ -146,7 +152,7 @@ func (r Result) Print(page *term.Page) {
 	}
 	l.addAll("Cleared", r.Cleared)
 	l.addAll("Kept", r.Kept)
-	l.addAll("Note", r.Notes)
+	l.addNotes(page, r.Notes, r.Warnings)
 	page.Fields(l...)
 	for i, c := range r.Others {
 		if i == 0 {
@@ -205,6 +211,6 @@ func PrintCluster(p *Plan, page *term.Page) {
 	l.add("Revision", "%d -> %d, bumped by %d (%s)", p.Revision, p.NewRevision, p.Bump, p.BumpFrom)
 	l.add("Disk", "%s needed on each machine%s, %s free here", term.Bytes(max(p.DiskNeed, p.diskPeak)),
 		p.describeLeast(), term.Bytes(p.DiskFree))
-	l.addAll("Note", p.Notes)
+	l.addNotes(page, p.Notes, p.Warnings())
 	page.Fields(l...)
 }

@@ -22,6 +22,9 @@ import (
 // Result describes a finished restore.
 type Result struct {
 	Target
+	// Warnings are those of the plan, and those that have come up since. Notes has them too.
+	Warnings []string `json:"warnings,omitempty"`
+
 	CompactRevision revision.Revision `json:"compact_revision"` // before the bump
 	// HashKV is that of the restored file, before the bump. It is omitted if Standby.Unread is set.
 	HashKV  uint32         `json:"hash_kv,omitempty"`
@@ -55,29 +58,35 @@ type Command struct {
 // String returns the command, quoted for a shell.
 func (c Command) String() string { return hint.Command{Words: c.Args}.String() }
 
+// Warn adds the warnings that the result does not have yet.
+func (r *Result) Warn(all ...string) {
+	for _, text := range all {
+		if !slices.Contains(r.Warnings, text) {
+			r.Warnings, r.Notes = append(r.Warnings, text), append(r.Notes, text)
+		}
+	}
+}
+
 func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 	res := Result{
 		Target: p.Target, CompactRevision: r.CompactRevision, HashKV: hash, Cleared: r.Cleared, Kept: r.Kept,
 		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(), Verify: verifyCommand(p),
 	}
 	res.Notes, res.Standby = nil, p.StandbyUse
-	if p.gap != "" { // with --yes, nobody has seen the plan
-		res.Notes = append(res.Notes, p.gap)
-	}
+	res.Warn(p.Warnings()...)
 	if p.standbyMoved {
 		res.addNote(standbyMoved)
 	}
-	res.Notes = append(res.Notes, p.standbyNotes...)
+	res.Warn(p.standbyNotes...)
 	if p.rebuilt != nil {
 		res.Rebuilt = point.RebuiltFrom(p.rebuilt)
 		res.Notes = append(res.Notes, res.Rebuilt.Lines(*p.Source.Point)...)
 	}
 	if p.point != nil { // such as newer backups that are not trusted
-		res.Notes = append(res.Notes, p.point.Notes...)
+		res.Warn(p.point.Notes...)
 	}
 	if r.AuthEnabled {
-		res.addNote("authentication is enabled in this snapshot, with the users and passwords of that time; %s",
-			restartClients)
+		res.Warn(authEnabled)
 	}
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err == nil {
 		res.addNote("SELinux is enabled: run %s", hint.F("{restorecon -R %s}", p.DataDir))
@@ -144,7 +153,7 @@ const OutsiderWarning = "this machine's key is not trusted: accept the restore a
 const recordWithin = 30 * time.Second
 
 // recordSuccessor records the new cluster in the repository, so that stewardd accepts it. If that fails, the
-// restore still succeeds, with a note.
+// restore still succeeds, with a warning.
 func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	advice := hint.F("adopt it into this repository once: `{steward backup create --adopt}`")
 	if p.manifest == nil {
@@ -165,12 +174,12 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	}
 	res.Accept = strings.Fields(lineage.AcceptCommand)
 	if err == nil {
-		res.addNote(OutsiderWarning)
+		res.Warn(OutsiderWarning)
 		return
 	}
-	res.addNote(
+	res.Warn(fmt.Sprintf(
 		"the data directory is restored, but the new cluster could not be recorded in the repository, so "+
-			"it counts as a break in history: %v; %s", err, fail.AdviceOf(err).Or(advice))
+			"it counts as a break in history: %v; %s", err, fail.AdviceOf(err).Or(advice)))
 }
 
 // addSuccessor records a cluster as restored here and now.

@@ -45,12 +45,18 @@ func WarningIn(a []any) (w Warning, ok bool) {
 // NewWarnings reports warnings to the owner of the page, and returns those that the reader has not seen. The
 // caller prints them.
 func (p *Page) NewWarnings(all ...string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(text string) bool { return p.IsNew != nil && !p.IsNew(text) })
+	isSeen := func(text string) bool { return p.IsNew != nil && !p.IsNew(text) }
+	return slices.DeleteFunc(slices.Clone(all), isSeen)
 }
 
 // Warn writes a line for each warning that the reader has not seen.
-func (p *Page) Warn(all ...string) {
+func (p *Page) Warn(all ...string) { p.warn(Labelled, all) }
+
+// Caution is Warn without a label.
+func (p *Page) Caution(all ...string) { p.warn(Unlabelled, all) }
+
+func (p *Page) warn(label Label, all []string) {
 	for _, text := range p.NewWarnings(all...) {
-		p.Line("%s%s", Labelled, text)
+		p.Line("%s%s", label, text)
 	}
 }

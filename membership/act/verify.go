@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
@@ -62,7 +63,7 @@ func (j *job) compareHashes(ctx context.Context, members int) error {
 		case m.Learner:
 			continue
 		case later.Has(uint64(m.ID)):
-			j.say("WARNING: %s still has other data: %s", m.Short(), hint.F("{steward health}"))
+			term.Warn(j.say, "%s still has other data: %s", m.Short(), hint.F("{steward health}"))
 			continue
 		case m.Answer == nil:
 			return fmt.Errorf("%s does not answer from here", m.Short())

@@ -25,12 +25,16 @@ func (v Verdict) Print(page *term.Page) {
 	if !best.isHarmed() && !best.fromStart {
 		printWrapped(page, "%s", best.checked())
 	}
-	printWrapped(page, "%s", v.Proof())
+	if v.Complete && !best.isHarmed() {
+		printWrapped(page, "%s", v.Proof())
+	} else {
+		printWarning(page, term.Unlabelled, "%s", v.Proof())
+	}
 	if v.Voters > 0 && len(v.Running) >= v.Quorum {
-		printWrapped(page, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
+		printWarning(page, term.Unlabelled, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
 	}
 	if v.Outrun > 0 {
-		printWrapped(page, "THE RUNNING MEMBERS LACK AT LEAST %d WRITES: they are at revision %d, and %s at %d. "+
+		printWarning(page, term.Unlabelled, "THE RUNNING MEMBERS LACK AT LEAST %d WRITES: they are at revision %d, and %s at %d. "+
 			"What they have taken since they lost their data is not in it.",
 			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
 	}
@@ -126,15 +130,15 @@ func (r Result) Print(page *term.Page) {
 	r.Verdict.Print(page)
 	if r.Missing != "" {
 		page.Line("")
-		printWrapped(page, "Note: %s.", r.Missing)
+		printWarning(page, "Note: ", "%s.", r.Missing)
 	}
 	if len(r.Ranked) > 0 && *aside.Of(r.Best()) {
 		page.Line("")
-		printWrapped(page, "WARNING: the snapshot lacks the KEYS OF THE v2 API in %s.", r.Best().Path)
+		printWarning(page, term.Loud, "the snapshot lacks the KEYS OF THE v2 API in %s.", r.Best().Path)
 	}
 	if n := len(r.Kept); n > 0 {
 		page.Line("")
-		page.Line("Kept, but perhaps never acknowledged: %s.", term.Counted(n, "entry", "entries"))
+		printWarning(page, term.Unlabelled, "Kept, but perhaps never acknowledged: %s.", term.Counted(n, "entry", "entries"))
 		for _, e := range r.Kept[max(0, n-mostShown):] {
 			page.Line("  %s", e)
 		}
@@ -171,7 +175,11 @@ func (h *History) Print(page *term.Page) {
 	default:
 		text = "They are one history: %s. The survivor has every stored write."
 	}
-	printWrapped(page, text, h.Reason)
+	if h.Relation == Forked || h.Relation == Unproven {
+		printWarning(page, term.Unlabelled, text, h.Reason)
+	} else {
+		printWrapped(page, text, h.Reason)
+	}
 	if h.Hint != "" {
 		printWrapped(page, "To compare them: %s", h.Hint)
 	}
@@ -180,6 +188,12 @@ func (h *History) Print(page *term.Page) {
 func printWrapped(page *term.Page, format string, a ...any) {
 	for _, line := range term.Wrap(fmt.Sprintf(format, a...), 80) {
 		page.Line("%s", line)
+	}
+}
+
+func printWarning(page *term.Page, label term.Label, format string, a ...any) {
+	for _, text := range page.NewWarnings(fmt.Sprintf(format, a...)) {
+		printWrapped(page, "%s%s", label, text)
 	}
 }
 
@@ -193,6 +207,6 @@ func (v Verdict) PrintInPlace(page *term.Page) {
 	page.Line("2. Start etcd with force-new-cluster, and check it.")
 	page.Line("3. Stop it, remove the flag, and start it as configured.")
 	page.Line("")
-	printWrapped(page, "The cluster keeps its ID and its revision. If clients have seen later revisions, "+
+	printWarning(page, term.Unlabelled, "The cluster keeps its ID and its revision. If clients have seen later revisions, "+
 		"restart all of them afterwards.")
 }

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
@@ -67,28 +68,37 @@ func (p *Part) detect() (*machine, error) {
 
 // Preview returns what the plan will change on this machine, or why it cannot. It changes nothing.
 func (p *Part) Preview(ctx context.Context) (lines []string, err error) {
+	lines, warnings, err := p.Inspect(ctx)
+	for _, text := range warnings {
+		lines = append(lines, string(term.Labelled)+text)
+	}
+	return lines, err
+}
+
+// Inspect is Preview with the warnings apart from the changes.
+func (p *Part) Inspect(ctx context.Context) (lines, warnings []string, err error) {
 	if p.basis.To.Includes(p.own.Version) {
-		return []string{fmt.Sprintf("%s runs etcd %s already", p.own.Short(), p.own.Version)}, nil
+		return []string{fmt.Sprintf("%s runs etcd %s already", p.own.Short(), p.own.Version)}, nil, nil
 	}
 	m, err := p.detect()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	source := p.record.Source
 	how, err := m.checkSource(ctx, source, p.basis.To)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	changes, err := m.changesFor(p.basis.Hop, source)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if lines = []string{how}; len(changes) > 0 {
 		lines = append(lines, "settings: "+upgrade.Describe(changes))
 	}
 	gateway := m.etcd.Settings["enable-grpc-gateway"]
 	if err := quiet.CheckStop(p.own.Version.String(), gateway.Value == "" || gateway.On()); err != nil {
-		lines = append(lines, "warning: "+err.Error())
+		warnings = append(warnings, err.Error())
 	}
 	for _, other := range m.host.Etcds {
 		if other.SameAs(m.etcd) || other.Container || m.etcd.Container || other.Path != m.etcd.Path {
@@ -96,12 +106,12 @@ func (p *Part) Preview(ctx context.Context) (lines []string, err error) {
 		}
 		shared := fmt.Sprintf("%s also runs %s", other.Label(), other.Path)
 		if p.basis.Down() {
-			return nil, fail.Refused(errors.New(shared+", and would not start with an older minor version"),
+			return nil, nil, fail.Refused(errors.New(shared+", and would not start with an older minor version"),
 				"give each etcd its own copy of the program")
 		}
-		lines = append(lines, "warning: "+shared+"; upgrade its cluster next")
+		warnings = append(warnings, shared+"; upgrade its cluster next")
 	}
-	return lines, m.checkRevocationLists(p.basis.Hop)
+	return lines, warnings, m.checkRevocationLists(p.basis.Hop)
 }
 
 // checkSource describes how a version will be put in place.

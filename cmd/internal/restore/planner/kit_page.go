@@ -62,9 +62,11 @@ func (k *RestoredKit) printMap(p *term.Page) {
 
 func (k *RestoredKit) printProblems(p *term.Page) {
 	for _, x := range k.Problems {
-		p.Line("problem: %s: %s", x.Path, x.Problem)
-		if len(x.Names) > 0 {
-			p.Line("  issue a new one for %s", strings.Join(x.Names, ", "))
+		for _, text := range p.NewWarnings(x.Path + ": " + x.Problem) {
+			p.Line("problem: %s", text)
+			if len(x.Names) > 0 {
+				p.Line("  issue a new one for %s", strings.Join(x.Names, ", "))
+			}
 		}
 	}
 	for _, m := range k.Missing {

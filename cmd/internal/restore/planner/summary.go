@@ -8,7 +8,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -43,11 +42,11 @@ func (s summary) field(name, text string) {
 
 func (s summary) end(warnings []string) {
 	s.field("Details", "add -o wide")
-	if len(warnings) > 0 {
+	if warnings = s.page.NewWarnings(warnings...); len(warnings) > 0 {
 		s.page.Line("")
 	}
 	for _, text := range warnings {
-		s.paragraph("warning: ", "  ", text)
+		s.paragraph(string(term.Labelled), "  ", text)
 	}
 }
 
@@ -92,13 +91,6 @@ func (s summary) machines(b cluster.Basis, own string) {
 	}
 }
 
-// cautions returns the notes of a restore, without those that it has marked as routine.
-func cautions(p *restore.Plan) []string {
-	routine := *aside.Of(p)
-	isRoutine := func(note string) bool { return slices.Contains(routine, note) }
-	return slices.DeleteFunc(slices.Clone(p.Notes), isRoutine)
-}
-
 // laterWrites is the loss if nothing has counted it.
 func laterWrites(p *restore.Plan) string {
 	if at := p.Located(); at != nil && at.Top > at.Revision {
@@ -115,7 +107,7 @@ func LaterWrites(revisions int64) string {
 
 // Summarize shows the restore point, the loss, the machines and the warnings. lost may be "".
 func (r *Restoration) Summarize(page *term.Page, lost string) {
-	s, notes := summary{page}, cautions(r.point)
+	s, notes := summary{page}, r.point.Warnings()
 	if r.ExpectsNewMachines { // steward recover has this machine join the roster, which accepts the restore
 		notes = slices.DeleteFunc(notes, func(n string) bool { return n == restore.OutsiderWarning })
 	}
@@ -180,6 +172,6 @@ func SummarizeMember(p *restore.Plan) func(*term.Page) {
 		if len(p.Leftovers) > 0 {
 			s.field("Removed", strings.Join(p.Leftovers, ", ")+", left by an interrupted restore")
 		}
-		s.end(cautions(p))
+		s.end(p.Warnings())
 	}
 }

@@ -185,8 +185,9 @@ func (s *signers) hostKey(ctx context.Context, host string) (trust.Key, error) {
 			fmt.Errorf("%d unknown keys have signed backups in the name of host %s", len(claimed), host),
 			advice)
 	}
-	return claimed[0].Key, s.Confirm(ctx, fmt.Sprintf("The newest backups of %s are signed with %s.\n"+
-		"Does `steward config show` on %s print the same key?", host, claimed[0].Key, host))
+	s.Caution("The newest backups of %s are signed with %s, which only the store vouches for.", host,
+		claimed[0].Key)
+	return claimed[0].Key, s.Confirm(ctx, "Does `steward config show` on "+host+" print the same key?")
 }
 
 type trustRevokeOptions struct {

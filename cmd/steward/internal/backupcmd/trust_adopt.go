@@ -92,8 +92,9 @@ func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *r
 	if !p.Ring.IsHostElsewhere(pin.Key) {
 		s.Warn("this machine's key is not pinned for backups: other machines ignore what it adopts")
 	}
-	if err := s.Confirm(ctx, fmt.Sprintf("Anyone with write access to the store could have put these there.\n"+
-		"Sign %s as %s?", countReviewed(v, review.Intact), pin.Host)); err != nil {
+	s.Caution("Anyone with write access to the store could have put these there.")
+	question := fmt.Sprintf("Sign %s as %s?", countReviewed(v, review.Intact), pin.Host)
+	if err := s.Confirm(ctx, question); err != nil {
 		return pin, err
 	}
 	return pin, v.Adopt(ctx)

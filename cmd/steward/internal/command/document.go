@@ -65,8 +65,8 @@ func (c *Call) writeDocuments() error {
 	return nil
 }
 
-// withWarnings returns an object that ends with its own warnings and further ones. Its other fields keep their
-// order.
+// withWarnings returns an object that ends with its own warnings and further ones. Its other fields keep
+// their order.
 func withWarnings(object []byte, further []string) ([]byte, error) {
 	dec, fields := json.NewDecoder(bytes.NewReader(object)), bytes.NewBufferString("{")
 	var all []string

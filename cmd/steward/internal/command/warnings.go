@@ -8,8 +8,8 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// A ledger has the warnings of one run, in their order. All copies of a Call share it. Without one, as outside
-// Execute, each warning is printed and none is kept.
+// A ledger has the warnings of one run, in their order. All copies of a Call share it. Without one, as
+// outside Execute, each warning is printed and none is kept.
 type ledger struct {
 	mu    sync.Mutex
 	texts []string

@@ -161,8 +161,8 @@ func (r *applyRun) proceed(ctx context.Context) error {
 		return r.answer()
 	}
 	err := r.checkQuota(ctx)
-	if err == nil && !s.Flags.Yes {
-		err = s.Preview(r.preview)
+	if err == nil {
+		err = s.PreviewUnlessYes(r.preview)
 	}
 	if err == nil {
 		err = s.Confirm(ctx, r.question())

@@ -50,7 +50,7 @@ func (r *applyRun) lists() []keyList {
 // preview prints the plan. If the outcome follows on the same screen, that needs to list only what differs.
 func (r *applyRun) preview(p *term.Page) {
 	r.print(p)
-	if term.IsTerminal(r.session.Stdout) && term.IsTerminal(r.session.Stderr) && !p.Wide {
+	if s := r.session; !s.Flags.Yes && term.IsTerminal(s.Stdout) && term.IsTerminal(s.Stderr) && !p.Wide {
 		r.previewed = r.lists()
 	}
 }

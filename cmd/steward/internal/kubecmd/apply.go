@@ -111,8 +111,6 @@ type applyRun struct {
 	given *applyOptions
 	// shown has each item as it was last printed.
 	shown map[*apply.Item]string
-	// warned counts the warnings that were printed.
-	warned int
 	// edited warns of objects that come back with older content than they were deleted with.
 	edited []string
 	// remaining is NotUndone for hints, and together has commands for several of those deletions.

@@ -57,12 +57,11 @@ func (r *applyRun) printItems() error {
 
 // writeWarnings writes those that have not been shown.
 func (r *applyRun) writeWarnings(p *term.Page) {
-	for _, w := range r.Warnings[r.warned:] {
+	for _, w := range p.NewWarnings(r.Warnings...) {
 		text, advice, _ := strings.Cut(w, "\n")
 		applyRow(p, "warning", text)
 		applyDetail(p, "", advice)
 	}
-	r.warned = len(r.Warnings)
 }
 
 func stateOf(it *apply.Item) string { return fmt.Sprint(it.Action, len(it.Notes), isDifferent(it)) }

@@ -95,15 +95,17 @@ func (o *defragOptions) run(ctx context.Context, s *command.Session) error {
 			return err
 		}
 	}
-	if out.Unseen = free.Unseen(out.Defrag); len(out.Unseen) > 0 && !s.JSON() {
-		s.Note("free disk space is unknown from here: %s", strings.Join(out.Unseen, ", "))
+	if out.Unseen = free.Unseen(out.Defrag); len(out.Unseen) > 0 {
+		s.Caution("free disk space is unknown from here: %s", strings.Join(out.Unseen, ", "))
+	}
+	if out.Single && len(out.Steps) > 0 {
+		s.Caution("the cluster has one member, which does not answer while it is defragmented, for up to %v",
+			out.Steps[0].Limit.Round(time.Second))
 	}
 	if out.DryRun || len(out.Steps) == 0 {
 		return s.Answer(out, out.printResult)
 	}
-	if out.Single && !s.Flags.Yes {
-		s.Note("the cluster has one member, which does not answer while it is defragmented, for up to %v",
-			out.Steps[0].Limit.Round(time.Second))
+	if out.Single {
 		if err := s.Confirm(ctx, "Defragment it?"); err != nil {
 			return err
 		}

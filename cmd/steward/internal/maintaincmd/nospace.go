@@ -161,7 +161,7 @@ func printFreed(p *term.Page, out nospaceAnswer) {
 		p.Line("writes are accepted, and no NOSPACE alarm was raised")
 	}
 	if out.Result.FullText != "" {
-		p.Line("warning: %s", out.Result.FullText)
+		p.Warn(out.Result.FullText)
 		printPrefixes(p, out.Result.Full)
 	}
 }

@@ -77,10 +77,10 @@ func noteUnchecked(s *command.Session, v *probe.View) {
 		}
 	}
 	if len(unseen) > 0 {
-		s.Note("not checked: %s (no answer from here)", strings.Join(unseen, ", "))
+		s.Caution("not checked: %s (no answer from here)", strings.Join(unseen, ", "))
 	}
 	if len(withoutQuota) > 0 {
-		s.Note("not checked: the quota of %s (no metrics)", strings.Join(withoutQuota, ", "))
+		s.Caution("not checked: the quota of %s (no metrics)", strings.Join(withoutQuota, ", "))
 	}
 }
 

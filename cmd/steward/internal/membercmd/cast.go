@@ -66,7 +66,7 @@ func (p proposal) Describe(page *term.Page, _ *plan.Plan) {
 	}
 	page.Line("this machine becomes %s, and does the operator's steps too", p.change.Here())
 	if e, err := p.change.Site.Host.Machine.Etcd(s.EtcdName()); err != nil || e.Bare() {
-		page.Line("warning: etcd gets default settings here; if the other members have a larger quota or other timeouts, set those first")
+		page.Warn("etcd gets default settings here; if the other members have a larger quota or other timeouts, set those first")
 	}
 }
 

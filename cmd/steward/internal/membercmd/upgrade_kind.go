@@ -47,7 +47,7 @@ func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) e
 	}
 	defer part.Close()
 	if party = part.Party(); !j.State.Phase.Finished() && !j.Store.Executes(j.State, party) {
-		lines, err := part.Preview(ctx)
+		lines, warnings, err := part.Inspect(ctx)
 		if err != nil {
 			return err
 		}
@@ -57,6 +57,7 @@ func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) e
 			for _, line := range lines {
 				page.Line("here: %s", line)
 			}
+			page.Warn(warnings...)
 		}); err != nil {
 			return err
 		}

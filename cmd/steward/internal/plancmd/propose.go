@@ -39,9 +39,7 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 	if a.Parent != nil && a.Parent.Agreed { // the steps are named as they are taken
 		show = func(page *term.Page) {
 			k.Describe(page, p)
-			for _, warning := range p.Warnings {
-				page.Line("warning: %s", warning)
-			}
+			page.Warn(p.Warnings...)
 		}
 	}
 	if err := a.Preview(show); err != nil {

@@ -90,9 +90,7 @@ func printSteps(page *term.Page, p *plan.Plan, k Kind, brief bool) {
 		"made", fmt.Sprintf("%s on %s", term.Time(p.Made), p.MadeBy),
 		"rollback", rollback)
 	k.Describe(page, p)
-	for _, warning := range p.Warnings {
-		page.Line("warning: %s", warning)
-	}
+	page.Warn(p.Warnings...)
 	page.Line("")
 	page.Table(t)
 	if brief {

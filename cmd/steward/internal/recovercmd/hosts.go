@@ -25,6 +25,8 @@ import (
 // A master is a machine that this run reaches.
 type master struct {
 	remote.Worker
+	// call is the run's, whose answer has the warnings of all steps.
+	call *command.Call
 	// name is what the person has typed, never what the machine says.
 	name  string
 	close func()
@@ -51,7 +53,9 @@ func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
 	opened func(command.OpenPlan),
 ) (local.Outcome, error) {
 	step.Manner, secrets.Card, secrets.AzureSecret = m.manner, m.card, m.azureSecret
-	return m.Worker.Do(ctx, step, secrets, opened)
+	out, err := m.Worker.Do(ctx, step, secrets, opened)
+	m.call.KeepWarnings(out.Warnings)
+	return out, err
 }
 
 func (r *run) manner() local.Manner {
@@ -67,20 +71,20 @@ func (r *run) connect(ctx context.Context) error {
 	here := &r.options.here
 	here.Call = r.Call
 	if len(r.options.hosts) == 0 {
-		r.masters = []*master{{Worker: here, name: command.Hostname(), close: func() {}}}
+		r.masters = []*master{{Worker: here, call: r.Call, name: command.Hostname(), close: func() {}}}
 		return nil
 	}
 	o := remote.Options{Person: r.person, Flags: r.SharedFlags(), Attended: r.Interactive()}
 	var lacking, differing []string
 	for _, name := range r.options.hosts {
 		if name == command.Hostname() && os.Geteuid() == 0 && platform.Linux {
-			r.masters = append(r.masters, &master{Worker: here, name: name, close: func() {}})
+			r.masters = append(r.masters, &master{Worker: here, call: r.Call, name: name, close: func() {}})
 			continue
 		}
 		h, err := remote.Dial(ctx, name, o)
 		switch {
 		case err == nil:
-			r.masters = append(r.masters, &master{Worker: h, name: name, close: h.Close})
+			r.masters = append(r.masters, &master{Worker: h, call: r.Call, name: name, close: h.Close})
 		case errors.Is(err, remote.ErrUnreachable):
 			r.Note("%s: %v", name, err)
 			r.report.Unreached = append(r.report.Unreached, name)

@@ -43,6 +43,7 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 	case f.Parent != nil: // it starts the daemon
 	case f.JSON():
 		membercmd.NoteDaemonTask(ctx, f.Session, false)
+		return nil
 	default:
 		daemon = membercmd.FindDaemonTask(ctx, f.Session)
 	}

@@ -141,10 +141,8 @@ func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *
 		s.Note("dry run: nothing was changed")
 		return nil
 	}
-	if !s.Flags.Yes {
-		if err := s.Preview(planner.SummarizeMember(plan)); err != nil {
-			return err
-		}
+	if err := s.PreviewUnlessYes(planner.SummarizeMember(plan)); err != nil {
+		return err
 	}
 	d.deletions.warn(ctx, s)
 	if err := s.Confirm(ctx, "Restore into "+plan.DataDir+"?"); err != nil {
@@ -158,14 +156,15 @@ func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *
 		recordFile(ctx, s, &res, outsider)
 	}
 	if _, err := d.leases.finish(ctx, s); err != nil { // the directory is complete, and must be reported
-		res.Notes = append(res.Notes, "not checked whether locks have changed their holder: "+err.Error())
+		res.Warn("not checked whether locks have changed their holder: " + err.Error())
 	}
 	return d.answer(ctx, s, res)
 }
 
 func (d *dataDirOptions) answer(ctx context.Context, s *command.Session, res restore.Result) error {
-	if d.leases.warning != "" && d.leases.ended.IsZero() { // with --yes, nobody has seen the plan
-		res.Notes = append(res.Notes, d.leases.warning+"; move this directory away first")
+	if d.leases.warning != "" && d.leases.ended.IsZero() {
+		res.Warn(d.leases.warning) // the plan lacks it if the comparison was postponed
+		res.Notes = append(res.Notes, "before a restore with --end-leases, move this directory away")
 	}
 	if s.Config.Stores().CopyInUse() != "" {
 		defer s.Note("restored from a copy: once etcd runs and the first store answers, type: %s",

@@ -102,10 +102,8 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("dry run: nothing was changed")
 		return nil
 	}
-	if !s.Flags.Yes && !n.Brief {
-		if err := s.Preview(out.PrintPlan); err != nil {
-			return err
-		}
+	if err := s.PreviewIf(!s.Flags.Yes && !n.Brief, out.PrintPlan); err != nil {
+		return err
 	}
 	if err := s.Confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
 		return err

@@ -68,7 +68,7 @@ func joinOffline(ctx context.Context, s *command.Session, d direction, question 
 		n.WarnOfUnbuilt(j, party)
 	}
 	s.Note("plan %s, made at %s: %s", j.Plan.ID, term.Time(j.Plan.Made), j.Plan.Title)
-	s.Note("the masters cannot tell each other what you decide: type the same command on all of them")
+	s.Caution("the masters cannot tell each other what you decide: type the same command on all of them")
 	return j, party, s.Confirm(ctx, question)
 }
 

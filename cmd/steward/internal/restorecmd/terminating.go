@@ -77,7 +77,7 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 		return
 	}
 	if err := cmp.Or(c.err, c.finder.Encrypted); err != nil && c.isNews("") {
-		s.Note("not checked whether a namespace, CRD or claim is being deleted at this point: %v", err)
+		s.Caution("not checked whether a namespace, CRD or claim is being deleted at this point: %v", err)
 	}
 	if c.err != nil {
 		return

@@ -210,7 +210,7 @@ func (u *setupRun) previewChanges(last string) error {
 			p.Line("%s", healingChange(*heal))
 		}
 		if u.enrollment.ReplacesCode() {
-			p.Line("replace the join code: the other masters and any janitor must join again")
+			p.Caution("replace the join code: the other masters and any janitor must join again")
 			p.Line("  earlier recovery cards become outdated: keep the new one")
 		}
 		if u.enrollment.ChangesRoster() {

@@ -44,9 +44,9 @@ func (src *Source) warnOfDrop(ctx context.Context, at *point.Located) {
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, context.DeadlineExceeded):
-		s.Note("not checked whether most keys were deleted: reading the earlier changes takes too long")
+		s.Caution("not checked whether most keys were deleted: reading the earlier changes takes too long")
 	case err != nil:
-		s.Note("not checked whether most keys were deleted before this point: %v", err)
+		s.Caution("not checked whether most keys were deleted before this point: %v", err)
 	case d != nil:
 		s.Alert("MOST KEYS ARE GONE at this point: %d of %d are left.", d.Left, d.Before.Keys)
 		s.Note("  Before the drop: %s", wayBack(ctx, src.inventory, at, d.Before))

@@ -169,10 +169,8 @@ func issueForMachine(ctx context.Context, s *command.Session, b *issue.Batch,
 	}
 	renewal, err := b.Machine(ctx, m, e)
 	return func() error {
-		if !s.Flags.Yes {
-			if err := s.Preview(func(p *term.Page) { printIssued(p, b.Issued) }); err != nil {
-				return err
-			}
+		if err := s.PreviewUnlessYes(func(p *term.Page) { printIssued(p, b.Issued) }); err != nil {
+			return err
 		}
 		if err := s.Confirm(ctx, "Install these certificates?"); err != nil {
 			return err

@@ -104,21 +104,21 @@ func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
 		&s.Flags.Identities, &o.answers, &o.allowNewNames, &o.validity, &o.kubernetes,
 		&s.Flags.Etcd)).String()
 	if !restart {
-		s.Note("%s", a.Kubernetes.caution())
+		s.Caution("%s", a.Kubernetes.caution())
 	} else {
 		if err := r.CheckOrder(ctx, o.allowOutage, again); err != nil {
 			return err
 		}
 		question = "Continue, and restart " + strings.Join(a.Stale, " and ") + "?"
-		s.Note("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
-		s.Note("Restarted members reach only each other. Begin with any member that is down.")
+		s.Caution("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
+		s.Caution("Restarted members reach only each other. Begin with any member that is down.")
 	}
 	if a.DryRun {
 		return s.Answer(a, a.printFiles)
 	}
-	if !s.Flags.Yes && (len(a.Changes) > 0 || restart || !a.Kubernetes.isEmpty()) {
-		a.previewed = true
-		err = s.Preview(a.printFiles)
+	if len(a.Changes) > 0 || restart || !a.Kubernetes.isEmpty() {
+		a.previewed = !s.Flags.Yes
+		err = s.PreviewUnlessYes(a.printFiles)
 		if err == nil {
 			err = s.Confirm(ctx, question)
 		}

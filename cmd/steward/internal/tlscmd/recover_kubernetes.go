@@ -156,7 +156,7 @@ func noteKubernetes(s *command.Session, again hint.Text) {
 		return
 	}
 	if err != nil {
-		s.Note("the certificates of Kubernetes may have expired too, and were NOT CHECKED: %v", err)
+		s.Caution("the certificates of Kubernetes may have expired too, and were NOT CHECKED: %v", err)
 		return
 	}
 	n := len(edit.Files) + len(edit.Unsigned)

@@ -50,10 +50,7 @@ func (a replacedFiles) printChanges(p *term.Page) {
 }
 
 func (a replacedFiles) confirmChanges(ctx context.Context, c *command.Call, question string) error {
-	if c.Flags.Yes {
-		return nil
-	}
-	if err := c.Preview(a.printChanges); err != nil {
+	if err := c.PreviewUnlessYes(a.printChanges); err != nil {
 		return err
 	}
 	return c.Confirm(ctx, question)

@@ -169,7 +169,8 @@ func (p *pass) choose(ctx context.Context) (incident.Choice, incident.Vigil, err
 
 func (p *pass) take(ctx context.Context, step local.Step) error {
 	step.Agreed = true
-	_, err := p.here.Do(ctx, step, local.Secrets{}, func(command.OpenPlan) {})
+	out, err := p.here.Do(ctx, step, local.Secrets{}, func(command.OpenPlan) {})
+	p.KeepWarnings(out.Warnings)
 	return err
 }
 

@@ -144,6 +144,8 @@ type Outcome struct {
 	// IsNewHost reports a new signing key. Replaces is the lost host whose key is still trusted, if known.
 	IsNewHost bool   `json:"new_host,omitempty"`
 	Replaces  string `json:"replaces,omitempty"`
+	// Warnings were shown by the commands of the step.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Session reads the configuration afresh, since the last step may have changed it.
@@ -174,6 +176,8 @@ type job struct {
 	opened  func(command.OpenPlan)
 	pipes   []*os.File
 	left    string // what a renewal has left for the person
+	// warnings are those of [Outcome].
+	warnings []string
 }
 
 // steward runs a command. Its answer is a part of the progress, unless it only lists a plan's steps again.
@@ -201,6 +205,7 @@ func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) erro
 	env.Parent = &command.Parent{
 		Agreed: j.Agreed, Relayed: j.Relayed, Identities: identities, Links: j.secrets.Loan.Links,
 		Leave: marks.leave, Brief: j.Brief, ResumesOthers: j.Together,
+		Warned: func(shown []string) { j.warnings = append(j.warnings, shown...) },
 		Opened: func(p command.OpenPlan) error {
 			j.opened(p)
 			return marks.notePlan(p.ID, j.Step)

@@ -34,6 +34,7 @@ func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened fun
 		out.Left = j.left
 		return err
 	})
+	out.Warnings = j.warnings
 	return out, err
 }
 
