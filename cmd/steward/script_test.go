@@ -90,6 +90,7 @@ func runScripts(t *testing.T, scripts []string, env map[string]string) {
 	cmds["etcd"], cmds["restored"] = etcdFor(t), restoredFor(t)
 	maps.Copy(cmds, clusterCommands(t))
 	cmds["rewrite"] = cmdRewrite
+	cmds["warns"] = func(ts *testscript.TestScript, neg bool, args []string) { cmdWarns(t, ts, neg, args) }
 	testscript.Run(t, testscript.Params{
 		Files:               scripts,
 		RequireExplicitExec: true,
