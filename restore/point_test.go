@@ -344,7 +344,8 @@ func TestMembersOfOneMoment(t *testing.T) {
 	}
 	res, err := newest.Execute(t.Context())
 	isLoss := func(warning string) bool { return strings.HasSuffix(warning, "they are lost") }
-	if err != nil || !slices.ContainsFunc(res.Warnings, isLoss) || !slices.Equal(res.Warnings, newest.Warnings()) {
+	if err != nil || !slices.ContainsFunc(res.Warnings, isLoss) ||
+		!slices.Equal(res.Warnings, newest.Warnings()) {
 		t.Errorf("the result warns of %q, %v; want the plan's %q", res.Warnings, err, newest.Warnings())
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/integration/forge"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/term"
 )
 
 func repoWith(t *testing.T, ages ...time.Duration) *repo.Repo {
@@ -56,7 +57,8 @@ func TestSurvey(t *testing.T) {
 	} {
 		skipped := ""
 		got, err := stores{
-			copies: strings.Fields(c.copies), note: func(_ string, a ...any) { skipped += a[0].(string) },
+			copies: strings.Fields(c.copies),
+			note:   func(_ string, a ...any) { skipped += a[0].(term.Warning).Values[0].(string) },
 			open: func(_ context.Context, name string) (*repo.Repo, error) {
 				if name == copies.First {
 					name = c.first
