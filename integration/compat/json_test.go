@@ -16,7 +16,7 @@ import (
 var (
 	// printers write JSON for other programs.
 	printers = anyOf(
-		`^cmd/steward\b.*\.(?i:answer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
+		`^cmd/steward\b.*\.(?i:encodeAnswer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
 		`^cmd/internal/daemon\.statusJSON$`, `^restore/kube/verify/report\.`,
 	)
 	transients = anyOf(

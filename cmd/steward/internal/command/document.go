@@ -19,7 +19,7 @@ type document struct {
 	text []byte
 }
 
-func encodeJSON(w io.Writer, v any) error {
+func encodeAnswer(w io.Writer, v any) error {
 	enc := json.NewEncoder(term.SafeJSON{Writer: w})
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
@@ -30,10 +30,10 @@ func encodeJSON(w io.Writer, v any) error {
 func (c *Call) answerJSON(v any) error {
 	l := c.warnings
 	if l == nil || !c.spec.hasPlan() {
-		return encodeJSON(c.Stdout, v)
+		return encodeAnswer(c.Stdout, v)
 	}
 	var text bytes.Buffer
-	if err := encodeJSON(&text, v); err != nil {
+	if err := encodeAnswer(&text, v); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -92,10 +92,10 @@ func withWarnings(object []byte, further []string) ([]byte, error) {
 		}
 	}
 	fmt.Fprintf(fields, "%q:", warningsField)
-	if err := encodeJSON(fields, all); err != nil {
+	if err := encodeAnswer(fields, all); err != nil {
 		return nil, err
 	}
 	var out bytes.Buffer
-	err = encodeJSON(&out, json.RawMessage(append(fields.Bytes(), '}')))
+	err = encodeAnswer(&out, json.RawMessage(append(fields.Bytes(), '}')))
 	return out.Bytes(), err
 }

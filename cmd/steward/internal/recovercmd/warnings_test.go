@@ -17,7 +17,9 @@ import (
 // The warning of a step's plan reaches the screen and the answer, although nobody is shown that plan.
 func TestAnswerHasWarningsOfSteps(t *testing.T) {
 	t.Parallel()
-	execute := func(ctx context.Context, env command.Env, run func(*command.Call) error, flags ...string) error {
+	execute := func(ctx context.Context, env command.Env, run func(*command.Call) error,
+		flags ...string,
+	) error {
 		spec := &command.Spec{
 			Name: "steward", Uses: command.Asking,
 			RunBare: func(_ context.Context, c *command.Call) error { return run(c) },
