@@ -88,13 +88,13 @@ func cmdWarns(t *testing.T, ts *testscript.TestScript, neg bool, args []string) 
 
 // declined returns the terminal of a person who answers no to every question.
 func declined(t *testing.T, ts *testscript.TestScript, args []string) string {
-	ts.Check(ts.Exec("env", "-0"))
+	ts.Check(ts.Exec("env"))
 	keyboard, seen, tty := cli.Attended(t)
 	exe, err := os.Executable()
 	ts.Check(err)
 	cmd := exec.Command(exe, args...)
 	cmd.Args[0] = "steward" // testscript runs the program by its name
-	cmd.Env, cmd.Dir = strings.Split(strings.TrimSuffix(ts.ReadFile("stdout"), "\x00"), "\x00"), ts.MkAbs(".")
+	cmd.Env, cmd.Dir = strings.Split(strings.TrimSpace(ts.ReadFile("stdout")), "\n"), ts.MkAbs(".")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
 	_, err = keyboard.WriteString("n\nn\n")
 	ts.Check(err)
