@@ -46,7 +46,7 @@ func (s *Session) backUpForUndo(ctx context.Context, follows object.SnapshotID) 
 	if err != nil {
 		return nil, err
 	}
-	o.Repo = safety.Marking(o.Repo, follows, func(err error) { s.Note("warning: %v", err) })
+	o.Repo = safety.Marking(o.Repo, follows, func(err error) { s.Warn("%v", err) })
 	return backup.Create(ctx, o)
 }
 

@@ -36,7 +36,7 @@ func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 			fmt.Errorf("this machine is %s, but at %s, not at %s", b.Adds.Name, moved, b.Adds.PeerURL),
 			m.againAt(b, moved))
 	case moved != "":
-		m.Note("warning: this machine is %s, but at %s; to make it the member, instead: %s", b.Adds.Name, moved,
+		m.Warn("this machine is %s, but at %s; to make it the member, instead: %s", b.Adds.Name, moved,
 			m.againAt(b, moved))
 	}
 	switch {
@@ -66,7 +66,7 @@ func (p proposal) Describe(page *term.Page, _ *plan.Plan) {
 	}
 	page.Line("this machine becomes %s, and does the operator's steps too", p.change.Here())
 	if e, err := p.change.Site.Host.Machine.Etcd(s.EtcdName()); err != nil || e.Bare() {
-		page.Line("warning: etcd gets default settings here; if the other members have a larger quota or other timeouts, set those first")
+		page.Warn("etcd gets default settings here; if the other members have a larger quota or other timeouts, set those first")
 	}
 }
 
