@@ -218,7 +218,8 @@ func (r *rig) addSegment(t *testing.T, h changes.Header, events []revision.Recor
 		t.Fatal(err)
 	}
 	mark := func(rev object.Revision, at time.Time) {
-		if err := enc.Add(&changes.Record{Kind: changes.KindTime, Time: changes.TimeMark{Revision: rev, Time: at}}); err != nil {
+		mark := changes.TimeMark{Revision: rev, Time: at}
+		if err := enc.Add(&changes.Record{Kind: changes.KindTime, Time: mark}); err != nil {
 			t.Fatal(err)
 		}
 	}

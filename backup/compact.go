@@ -85,15 +85,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 		return nil, err
 	}
 	begun := o.Now()
-	locate := point.Choose
-	if o.DryRun {
-		locate = point.LocateListed
-	}
-	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
-		Identities: o.Identities, Now: begun,
-		Users: point.AcceptOlderUsers,   // a restore of the result asks
-		Whole: true, KeepSnapshot: true, // the new snapshot must not have older users than the last one
-	})
+	l, err := o.locate(ctx, begun)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +134,20 @@ func (o *CompactOptions) completeFork(ctx context.Context) error {
 		return nil
 	}
 	return lineage.CompleteFork(ctx, o.Repo, o.Point.Timeline, "another recorder")
+}
+
+// locate finds the point to compact. Only a dry run may leave a break in history undecided.
+func (o *CompactOptions) locate(ctx context.Context, now time.Time) (*point.Located, error) {
+	locate := point.Choose
+	if o.DryRun {
+		locate = point.LocateListed
+	}
+	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
+		Identities: o.Identities, Now: now,
+		Users: point.AcceptOlderUsers,   // a restore of the result asks
+		Whole: true, KeepSnapshot: true, // the new snapshot must not have older users than the last one
+	})
+	return l, err
 }
 
 // compaction is a running one.

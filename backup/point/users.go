@@ -15,8 +15,8 @@ import (
 )
 
 // OlderUsersError says that users, roles or passwords were changed between a point's snapshot and the point.
-// The change log lacks them, so a restore brings the older ones back. Its exit code is fail.Unsafe. To continue,
-// repeat the call with a [UsersConsent].
+// The change log lacks them, so a restore brings the older ones back. Its exit code is fail.Unsafe. To
+// continue, repeat the call with a [UsersConsent].
 type OlderUsersError struct {
 	Snapshot object.SnapshotID
 	// Seen is when a recorder noticed the change; zero if that is unknown.
@@ -38,7 +38,7 @@ func (e *OlderUsersError) Error() string {
 	return fmt.Sprintf("users, roles or passwords were changed %s: this restore point has the older ones", when)
 }
 
-// A UsersConsent returns nil if a restore may bring older users back, and otherwise the error of that restore.
+// A UsersConsent returns nil if a restore may bring older users back, and otherwise that restore's error.
 type UsersConsent func(context.Context, *OlderUsersError) error
 
 // AcceptOlderUsers is the consent of a caller that has decided, or whose result serves no clients.
@@ -61,7 +61,8 @@ func (l *Located) AskForUsers(ctx context.Context, consent UsersConsent) error {
 }
 
 // compareUsers sets OlderUsers, with a note.
-func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, recorded []marks.Recorded) error {
+func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, recorded []marks.Recorded,
+) error {
 	i := slices.IndexFunc(recorded, func(m marks.Recorded) bool { return m.Timeline == l.Timeline })
 	isSnapshotAlone := l.asked.ID != "" && l.asked.Revision == 0 && l.Snapshot.MadeFrom == nil
 	if i < 0 && len(l.segments) == 0 || isSnapshotAlone {
@@ -77,10 +78,9 @@ func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, re
 	switch {
 	case len(later) > 0 && l.mayFollow(later[0]):
 		older.Seen = later[0].By.At
-		older.needsConsent = own.Enabled ||
-			slices.ContainsFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled })
-		older.Unprotected = !own.Enabled &&
-			slices.ContainsFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled && l.mayFollow(c) })
+		on := slices.IndexFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled })
+		older.needsConsent = own.Enabled || on >= 0
+		older.Unprotected = !own.Enabled && on >= 0 && l.mayFollow(later[on])
 	case len(later) > 0, i < 0, recorded[i].AuthRevision <= own.AuthRevision:
 		return nil
 	default: // the mark does not say when

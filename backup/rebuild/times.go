@@ -50,8 +50,8 @@ func newestProofs(all []changes.Proof) []changes.Proof {
 const marksMax = 1 << 20
 
 // Marks reads the time marks of segments, for cover.Resolve. The segments need not be contiguous, nor of one
-// timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first mark stands
-// twice has only cover.Confirmed ones.
+// timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first mark
+// stands twice has only cover.Confirmed ones.
 func Marks(ctx context.Context, segs []Segment) (marks []cover.Mark, err error) {
 	for _, s := range segs {
 		from := len(marks)

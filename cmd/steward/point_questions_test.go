@@ -19,11 +19,12 @@ import (
 	"etcd-steward/internal/probe"
 )
 
-// TestQuestionsAboutAPoint: at a terminal, a person chooses the revision of an undated time, and accepts older
-// users. --yes answers neither.
+// TestQuestionsAboutAPoint: at a terminal, a person chooses the revision of an undated time, and accepts
+// older users. --yes answers neither.
 func TestQuestionsAboutAPoint(t *testing.T) {
 	t.Parallel()
-	ctx, etcd, dir, stored := t.Context(), lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true}), t.TempDir(), t.TempDir()
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	ctx, dir, stored := t.Context(), t.TempDir(), t.TempDir()
 	id, cli := forge.Must(age.GenerateX25519Identity()), etcd.Client(t)
 	identity := filepath.Join(dir, "id")
 	if err := os.WriteFile(identity, []byte(id.String()), 0o600); err != nil {

@@ -50,9 +50,10 @@ func etcdFor(t *testing.T) func(ts *testscript.TestScript, neg bool, args []stri
 	}
 }
 
-// record [-prove | -moment VARIABLE] [REVISION]: records changes of the script's etcd into its store up to a revision, by
-// default the newest. -prove also records a member's hash, and writes the key "proven", since a proof is
-// stored with the next event. -moment then takes a moment, at which the recorder confirms that revision.
+// record [-prove | -moment VARIABLE] [REVISION]: records changes of the script's etcd into its store up to a
+// revision, by default the newest. -prove also records a member's hash, and writes the key "proven", since a
+// proof is stored with the next event. -moment then takes a moment, at which the recorder confirms that
+// revision.
 func cmdRecord(ts *testscript.TestScript, neg bool, args []string) {
 	prove := len(args) > 0 && args[0] == "-prove"
 	if prove {
@@ -82,7 +83,8 @@ func cmdRecord(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(err)
 		rev = object.Revision(n)
 	}
-	rec, err := startRecorder(ctx, ts, probe.Access{Endpoints: []string{endpoint}, Username: user, Password: password})
+	access := probe.Access{Endpoints: []string{endpoint}, Username: user, Password: password}
+	rec, err := startRecorder(ctx, ts, access)
 	ts.Check(err)
 	defer func() { ts.Check(rec.Stop()) }()
 	ts.Check(rec.Wait(ctx, rev))

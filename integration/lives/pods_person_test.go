@@ -1,6 +1,8 @@
 package lives
 
 import (
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -233,6 +235,42 @@ func (s *statefulSet) pastPassword(i int) {
 	for _, old := range away {
 		s.obey(old, "to join that cluster")
 	}
+}
+
+// olderUsers loses all volumes between a change of users and its snapshot. Without authentication it is
+// loseAll.
+func (s *statefulSet) olderUsers(i int) {
+	if !s.login {
+		s.loseAll(i)
+		return
+	}
+	defer s.pauseWrites()()
+	p := s.pods[0]
+	lab.Eventually(s.t, 3*time.Minute, "a change of users precedes its snapshot", func() error {
+		for range 2 { // the snapshot of the second has to wait
+			_, err := p.cli.RoleAdd(s.t.Context(), rand.Text())
+			check(s.t, err)
+			time.Sleep(3 * time.Second)
+		}
+		s.unschedule(s.pods...)
+		out, _ := s.try(p, s.rehearsal("--dry-run")...)
+		if strings.Contains(out, "--accept-older-users") {
+			return nil
+		}
+		s.schedule(s.pods...)
+		s.settle(3)
+		return errors.New(out)
+	})
+	s.wipe(s.pods...)
+	s.clearLogs(s.pods...)
+	s.schedule(s.pods...)
+	s.awaitSaid(p, "restore.accept_older_users")
+	if out, err := s.try(p, "recover", "--yes"); err == nil || !strings.Contains(out, "--accept-older-users") {
+		s.t.Fatalf("--yes accepts older users: %v: %s", err, out)
+	}
+	s.allowFounding()
+	s.obey(p, "to accept that once")
+	s.awaitSaid(p, "restored at revision")
 }
 
 // volumesReturnAfterRestore restores the store in the only pod that can be scheduled.

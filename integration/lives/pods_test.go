@@ -48,6 +48,7 @@ var recoveryEvents = []podEvent{
 	{"volumes-return-after-restore", (*statefulSet).volumesReturnAfterRestore},
 	{"new-namespace", (*statefulSet).newNamespace},
 	{"past-password", (*statefulSet).pastPassword},
+	{"older-users", (*statefulSet).olderUsers},
 }
 
 // TestPods plays each event once. The loss of all volumes waits for a minute and a half.
@@ -70,7 +71,7 @@ func TestPodsPastPassword(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	layout := podLayout{version: "3.6", spelling: "flags", password: true}
-	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), recoveryEvents[len(recoveryEvents)-1:])
+	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), recoveryEvents[len(recoveryEvents)-2:])
 }
 
 // TestRandomLivesOfPods plays STEWARD_LIVES lives of three events, each on another layout.

@@ -193,7 +193,8 @@ func refusalBetween(before, after *Mark) string {
 }
 
 func TestAmbiguousText(t *testing.T) {
-	_, err := Resolve(nil, []Mark{{other, 10, epoch, Sampled}, {line, 20, epoch, Sampled}}, object.Timeline{}, epoch, epoch)
+	both := []Mark{{other, 10, epoch, Sampled}, {line, 20, epoch, Sampled}}
+	_, err := Resolve(nil, both, object.Timeline{}, epoch, epoch)
 	want := fmt.Sprintf("it was revision 10 of timeline %s, or revision 20 of timeline %s; "+
 		"choose one: --timeline %s ", other, line, line)
 	if !strings.Contains(withHint(err), want) {

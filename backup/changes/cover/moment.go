@@ -167,7 +167,8 @@ func outside(ws []Window, marks []Mark, t object.Timeline, at time.Time) error {
 		return fail.Refused(fmt.Errorf("%s: nothing was recorded", stamp(at)), noneHint)
 	case before == nil:
 		why = "is before the first restore point"
-	case after == nil, after.Kind == Closed && after.Timeline == before.Timeline && after.Revision == before.Revision:
+	case after == nil,
+		after.Kind == Closed && after.Timeline == before.Timeline && after.Revision == before.Revision:
 		why, after = "is after the last restore point", nil
 	}
 	var hints []string

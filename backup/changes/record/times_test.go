@@ -99,7 +99,9 @@ type timedCluster struct {
 }
 
 func newTimedCluster(t *testing.T, server func(*timedMember) memberServer) *timedCluster {
-	c := &timedCluster{T: t, member: &timedMember{written: make([]time.Time, 5)}, bucket: memstore.New(memstore.Options{})}
+	c := &timedCluster{
+		T: t, member: &timedMember{written: make([]time.Time, 5)}, bucket: memstore.New(memstore.Options{}),
+	}
 	c.member.write()
 	t.Cleanup(func() { time.Sleep(time.Second) }) // the watches end
 	c.reach = serveMember(t, server(c.member))
@@ -112,10 +114,12 @@ func newTimedCluster(t *testing.T, server func(*timedMember) memberServer) *time
 
 // takeSnapshot stores a manifest of the member as it is now.
 func (c *timedCluster) takeSnapshot(authRevision uint64, authEnabled bool) {
-	m, data := repotest.NewManifest(object.Timeline{Cluster: 7, Cut: 1}, object.Revision(c.member.rev.Load()), time.Now())
+	line := object.Timeline{Cluster: 7, Cut: 1}
+	m, data := repotest.NewManifest(line, object.Revision(c.member.rev.Load()), time.Now())
 	m.Source.RaftTerm, m.Database.Keys = 2, 0
 	m.Database.AuthRevision, m.Database.AuthEnabled = authRevision, authEnabled
-	if err := errors.Join(c.repo.PutData(c.Context(), m, repotest.Source(data)), c.repo.PutManifest(c.Context(), m)); err != nil {
+	err := c.repo.PutData(c.Context(), m, repotest.Source(data))
+	if err := errors.Join(err, c.repo.PutManifest(c.Context(), m)); err != nil {
 		c.Fatal(err)
 	}
 }
@@ -193,7 +197,8 @@ func (h *timedHistory) playFault() {
 		return
 	default:
 		const day = 24 * time.Hour
-		off := []time.Duration{-400 * day, -day, -90 * time.Second, 90 * time.Second, 400 * day}[h.random.IntN(5)]
+		offsets := []time.Duration{-400 * day, -day, -90 * time.Second, 90 * time.Second, 400 * day}
+		off := offsets[h.random.IntN(len(offsets))]
 		tell(off)
 		h.member.write() // the idle time before a wrong clock has no end
 		time.Sleep(memberTick)
@@ -201,7 +206,8 @@ func (h *timedHistory) playFault() {
 		h.start(off, nil)
 		h.work(d / 2)
 		h.stop()
-		h.misdated = append(h.misdated, period{began.Add(off - 5*time.Second), time.Now().Add(off + time.Second)})
+		h.misdated = append(h.misdated,
+			period{began.Add(off - 5*time.Second), time.Now().Add(off + time.Second)})
 		h.start(0, nil)
 	}
 	h.faults = append(h.faults, period{began.Add(-time.Second), time.Now().Add(2 * time.Second)})
@@ -226,7 +232,8 @@ func (h *timedHistory) check(r *repo.Repo, whole period, excused []period) {
 		case err == nil && (l.Revision < least || l.Revision > most):
 			h.Fatalf("%s: revision %d, want %d to %d\n%q", at, l.Revision, least, most, h.story)
 		case err == nil:
-		case fail.ExitCode(err) != fail.Unsafe || !slices.ContainsFunc(excused, func(p period) bool { return p.has(at) }):
+		case fail.ExitCode(err) != fail.Unsafe ||
+			!slices.ContainsFunc(excused, func(p period) bool { return p.has(at) }):
 			h.Fatalf("%s: %v\n%q", at, err, h.story)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // notes in the store where it has changed, and demands a full snapshot.
 
 const (
-	// The time between two questions is a flush within these bounds. Each is an entry in the cluster's raft log.
+	// The time between two questions is a flush within these bounds. Each is an entry in etcd's raft log.
 	usersEveryMin = 200 * time.Millisecond
 	usersEveryMax = time.Minute
 	// The pause between two demands doubles from usersPauseMin while the users keep changing.
@@ -101,8 +101,8 @@ func (s *session) askUsers(ctx context.Context, wasAdmitted bool) (isAdmitted bo
 	ask, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	resp, err := s.m.cli.AuthStatus(ask)
-	isRefused := slices.ContainsFunc([]error{rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied},
-		func(refusal error) bool { return errors.Is(err, refusal) })
+	refusals := []error{rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied}
+	isRefused := slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at, now := lineage.Position{Revision: r.tail.have, At: r.o.now().UTC()}, r.known.users.last
@@ -128,7 +128,7 @@ func (s *session) askUsers(ctx context.Context, wasAdmitted bool) (isAdmitted bo
 	return err == nil
 }
 
-// storeUsers notes a change in the store, and demands its snapshot. It leaves what it cannot do yet for later.
+// storeUsers notes a change in the store, and demands its snapshot. The next call repeats what is left.
 func (r *Recorder) storeUsers(ctx context.Context) {
 	r.mu.Lock()
 	users := &r.known.users

@@ -28,7 +28,9 @@ func (m *memberWithUsers) AuthStatus(context.Context, *pb.AuthStatusRequest) (*p
 	if m.refuses.Load() {
 		return nil, rpctypes.ErrGRPCUserEmpty
 	}
-	return &pb.AuthStatusResponse{Header: m.header(), AuthRevision: m.authRevision.Load(), Enabled: m.enabled.Load()}, nil
+	return &pb.AuthStatusResponse{
+		Header: m.header(), AuthRevision: m.authRevision.Load(), Enabled: m.enabled.Load(),
+	}, nil
 }
 
 type clusterWithUsers struct {
@@ -74,7 +76,8 @@ func (c *clusterWithUsers) work(d time.Duration) {
 func (c *clusterWithUsers) asks(p point.Point) bool {
 	c.Helper()
 	_, _, err := point.Choose(c.Context(), c.repo, p, point.Options{})
-	if _, isOlder := errors.AsType[*point.OlderUsersError](err); err != nil && (!isOlder || fail.ExitCode(err) != fail.Unsafe) {
+	_, isOlder := errors.AsType[*point.OlderUsersError](err)
+	if err != nil && (!isOlder || fail.ExitCode(err) != fail.Unsafe) {
 		c.Fatal(err)
 	}
 	return err != nil
@@ -106,7 +109,8 @@ func TestChangeOfUsers(t *testing.T) {
 				c.work(timedFlush)
 				c.snapshot()
 				c.work(2 * timedFlush)
-				if c.asks(point.Point{}) || c.asks(point.Point{Time: before}) || c.asks(point.Point{Time: between}) != tc.asks {
+				if c.asks(point.Point{}) || c.asks(point.Point{Time: before}) ||
+					c.asks(point.Point{Time: between}) != tc.asks {
 					t.Error("after the snapshot, not only the points between it and the change need consent")
 				}
 			})

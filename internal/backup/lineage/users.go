@@ -22,8 +22,8 @@ func UsersOf(m *manifest.Manifest) Users {
 	return Users{m.Database.AuthRevision, m.Database.AuthEnabled}
 }
 
-// Follows reports whether u is a later state than o. etcd counts every change in its auth revision, except that
-// authentication is turned on.
+// Follows reports whether u is a later state than o. etcd counts every change in its auth revision, except
+// that authentication is turned on.
 func (u Users) Follows(o Users) bool {
 	return u.AuthRevision > o.AuthRevision || u.AuthRevision == o.AuthRevision && u.Enabled && !o.Enabled
 }
@@ -94,8 +94,8 @@ func UsersChanges(ctx context.Context, r *repo.Repo, t object.Timeline) ([]Users
 	return cmp.Or(note, new(usersNote)).Changes, err
 }
 
-// MarkedUsers returns the auth revision in a timeline's mark, if a trusted host has written that. It is all that
-// a recorder up to 0.7.0 has stored of a change.
+// MarkedUsers returns the auth revision in a timeline's mark, if a trusted host has written that. It is all
+// that a recorder up to 0.7.0 has stored of a change.
 func MarkedUsers(ctx context.Context, r *repo.Repo, t object.Timeline) (Users, error) {
 	mark, err := (&History{repo: r}).readMark(ctx, t)
 	return Users{AuthRevision: mark.AuthRevision}, err

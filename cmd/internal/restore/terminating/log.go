@@ -49,7 +49,8 @@ func (f *Finder) LocateBefore(ctx context.Context, d Deletion, at point.Point, o
 		}
 	}
 	// Without a timeline: the deletion may have begun before an earlier restore.
-	l, err := point.Locate(ctx, o.Repo, point.Point{Time: d.Began.Add(-time.Millisecond), OrEarlier: true}, how)
+	before := point.Point{Time: d.Began.Add(-time.Millisecond), OrEarlier: true}
+	l, err := point.Locate(ctx, o.Repo, before, how)
 	if err != nil || int64(l.Revision) >= d.seen {
 		return nil
 	}
@@ -65,11 +66,11 @@ func (f *Finder) findBeginning(ctx context.Context, d *Deletion, at point.Point,
 		d.Before = at.Revision - 1
 		return
 	}
-	span, err := point.LocateSpan(ctx, o.Repo, point.Point{Time: d.Began.Add(-clockSlack), OrEarlier: true}, at,
-		point.Options{Identities: o.Identities})
+	since := point.Point{Time: d.Began.Add(-clockSlack), OrEarlier: true}
+	span, err := point.LocateSpan(ctx, o.Repo, since, at, point.Options{Identities: o.Identities})
 	if err != nil { // the repository may be younger than that
-		span, err = point.LocateSpan(ctx, o.Repo, point.Point{Time: d.Began, OrEarlier: true}, at,
-			point.Options{Identities: o.Identities})
+		since.Time = d.Began
+		span, err = point.LocateSpan(ctx, o.Repo, since, at, point.Options{Identities: o.Identities})
 	}
 	if err != nil || span.Snapshot != nil {
 		return

@@ -20,7 +20,7 @@ const AcceptUsersFlag = "--accept-older-users"
 // and only says what the real one will need.
 func (s *Session) ConsentToUsers(ctx context.Context, older *point.OlderUsersError) error {
 	switch {
-	case s.AcceptsOlderUsers() || slices.Contains(s.olderUsers, older.Snapshot):
+	case s.Flags.OlderUsers, s.Config.Restore.AcceptOlderUsers, slices.Contains(s.olderUsers, older.Snapshot):
 		return nil
 	case s.Flags.DryRun:
 		s.Note("without a terminal or with --yes, this restore needs %s", AcceptUsersFlag)
@@ -36,10 +36,8 @@ func (s *Session) ConsentToUsers(ctx context.Context, older *point.OlderUsersErr
 	return nil
 }
 
-// AcceptsOlderUsers reports whether the flag or the setting has answered for all restore points.
-func (s *Session) AcceptsOlderUsers() bool {
-	return s.Flags.OlderUsers || s.Config.Restore.AcceptOlderUsers
-}
+// HasAcceptedUsers reports whether the person has accepted older users, by the flag or by an answer.
+func (s *Session) HasAcceptedUsers() bool { return s.Flags.OlderUsers || len(s.olderUsers) > 0 }
 
 // adviseAnswers returns a refusal of a restore point with this command for each answer, or else err. A step
 // leaves that to the command that was typed.

@@ -183,6 +183,7 @@ func (s *Session) awaitStored(ctx context.Context, t object.Timeline, rev object
 
 // hasRevision is false in any doubt.
 func hasRevision(ctx context.Context, r *repo.Repo, t object.Timeline, rev object.Revision) bool {
-	at, _, err := point.Choose(ctx, r, point.Point{}, point.Options{Whole: true, Users: point.AcceptOlderUsers})
+	at, _, err := point.Choose(ctx, r, point.Point{},
+		point.Options{Whole: true, Users: point.AcceptOlderUsers})
 	return err == nil && at.Timeline == t && at.Revision >= rev && at.Vouched().State != trust.Unsigned
 }

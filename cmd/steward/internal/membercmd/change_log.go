@@ -93,7 +93,8 @@ func (l logOrBackup) revisionIn(v *probe.View) (highest object.Revision) {
 // recordedPoint returns what a restore would choose without a question, if that is trusted, and on the
 // timeline that a recorder of this cluster is continuing. A recorder ends one that the cluster has left.
 func recordedPoint(ctx context.Context, r *repo.Repo, cluster object.ClusterID) *point.Located {
-	at, _, err := point.Choose(ctx, r, point.Point{}, point.Options{Whole: true, Users: point.AcceptOlderUsers})
+	at, _, err := point.Choose(ctx, r, point.Point{},
+		point.Options{Whole: true, Users: point.AcceptOlderUsers})
 	if err != nil || at.Timeline.Cluster != cluster || at.Vouched().State == trust.Unsigned {
 		return nil
 	}

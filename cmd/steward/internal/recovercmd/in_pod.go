@@ -85,27 +85,29 @@ func (r *run) locateInPod(ctx context.Context, member *pod.Running) (string, err
 	return local.DescribePoint(ctx, s, r.at)
 }
 
-// acceptUsersInPod reports whether the point has older users, which the person accepts. The member's start can
-// ask nobody, and reports any other problem of the point.
-func (r *run) acceptUsersInPod(ctx context.Context, member *pod.Running) (bool, error) {
+// acceptUsersInPod passes a person's consent to older users on to the member's start, which can ask nobody.
+// That start reports any other problem of the point.
+func (r *run) acceptUsersInPod(ctx context.Context, member *pod.Running) error {
 	s, err := member.Session()
 	if err != nil {
-		return false, err
+		return err
 	}
 	at, _ := local.LocatePoint(ctx, s, r.at)
 	s = &command.Session{Call: r.Call, Config: s.Config} // the member's own is silent
-	if at == nil || at.OlderUsers == nil {
-		return s.AcceptsOlderUsers(), nil
+	if at != nil {
+		err = at.AskForUsers(ctx, s.ConsentToUsers)
 	}
-	return true, at.AskForUsers(ctx, s.ConsentToUsers)
+	if s.HasAcceptedUsers() {
+		r.pointFlags = append(r.pointFlags, command.AcceptUsersFlag)
+	}
+	return err
 }
 
 // request says all before it stops etcd, since this command ends with the container.
 func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choice) error {
-	olderUsers := false
 	err := r.show(c, true)
 	if err == nil && (c.Action == incident.Restore || c.Action == incident.Rewind) {
-		olderUsers, err = r.acceptUsersInPod(ctx, member)
+		err = r.acceptUsersInPod(ctx, member)
 	}
 	if err == nil {
 		err = r.Confirm(ctx, "Go on?")
@@ -120,7 +122,7 @@ func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choic
 	if err != nil {
 		return err
 	}
-	return member.Request(c.Action, r.wishes, r.pointFlags, olderUsers)
+	return member.Request(c.Action, r.wishes, r.pointFlags)
 }
 
 func follow(member *pod.Running) hint.Text {

@@ -110,7 +110,7 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 	revisions := []object.Revision{undated.Before, undated.After}
 	n, err := src.pick(ctx, "Restore which one?", len(revisions))
 	if err == nil {
-		src.Point = point.Point{Timeline: undated.Timeline, Revision: revisions[n], Without: src.Point.Without}
+		src.Point.Timeline, src.Point.Revision, src.Point.Time = undated.Timeline, revisions[n], time.Time{}
 	}
 	return err
 }

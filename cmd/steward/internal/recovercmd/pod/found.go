@@ -42,17 +42,13 @@ const (
 
 // restore builds a restore point. That can take minutes, so only a later look puts it in place.
 func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice, asked *request) error {
-	var point []string
+	requested := cmp.Or(asked, new(request)).point
+	point := requested.Flags
 	switch {
 	case c.Action == incident.Clone:
 		point = []string{"--store=" + m.origin, "--clone"}
-	case asked != nil && len(asked.point.Flags) > 0:
-		point = asked.point.Flags
-	case c.Timeline != "":
-		point = []string{"--timeline=" + c.Timeline}
-	}
-	if asked != nil && asked.OlderUsers {
-		point = append(point, command.AcceptUsersFlag)
+	case c.Timeline != "" && requested.Text == "":
+		point = append([]string{"--timeline=" + c.Timeline}, point...)
 	}
 	wanted := fmt.Sprint(p.Store.Timeline, " ", p.Store.Revision, point)
 	if m.staged == wanted {
@@ -94,7 +90,8 @@ func adviseOlderUsers(name string, a incident.Action) hint.Text {
 	if a == incident.Clone {
 		return hint.Plain("to accept that, " + forGood)
 	}
-	return hint.F("to accept that once: %s; for every restore, %s", shell().Recover(name, command.AcceptUsersFlag), forGood)
+	once := shell().Recover(name, command.AcceptUsersFlag)
+	return hint.F("to accept that once: %s; for every restore, %s", once, forGood)
 }
 
 // build restores a cluster of this member alone into the stage.

@@ -21,12 +21,11 @@ type request struct {
 	Gone   []string        `json:"gone,omitempty"`
 	Wiped  []string        `json:"wiped,omitempty"`
 	Use    string          `json:"use,omitempty"`
-	// OlderUsers accepts them, if the restore point has any.
-	OlderUsers bool `json:"older_users,omitempty"`
-	point      requestedPoint
+	point  requestedPoint
 }
 
-// A requestedPoint is an earlier restore point. Text describes the point, and Flags choose it.
+// A requestedPoint has the flags that choose a restore point, or accept its users. Text describes the point
+// if it is an earlier one.
 type requestedPoint struct {
 	Text  string   `json:"text"`
 	Flags []string `json:"flags"`

@@ -137,9 +137,9 @@ func (r *Running) Session() (*command.Session, error) { return r.member.session(
 func (r *Running) Name() string { return r.member.etcd.name }
 
 // Request has the next start take a step. It stops an etcd that runs, so that its container starts again.
-func (r *Running) Request(a incident.Action, w incident.Wishes, pointFlags []string, olderUsers bool) error {
+func (r *Running) Request(a incident.Action, w incident.Wishes, pointFlags []string) error {
 	err := r.member.etcd.writeRequest(request{
-		At: time.Now().UTC(), Action: a, Gone: w.Gone, Wiped: w.Wiped, Use: w.Use, OlderUsers: olderUsers,
+		At: time.Now().UTC(), Action: a, Gone: w.Gone, Wiped: w.Wiped, Use: w.Use,
 		point: requestedPoint{Text: w.Point, Flags: pointFlags},
 	})
 	if err != nil || !r.isEtcd {
