@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/inventory"
@@ -65,16 +66,14 @@ func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, re
 ) error {
 	i := slices.IndexFunc(recorded, func(m marks.Recorded) bool { return m.Timeline == l.Timeline })
 	isSnapshotAlone := l.asked.ID != "" && l.asked.Revision == 0 && l.Snapshot.MadeFrom == nil
-	if i < 0 && len(l.segments) == 0 || isSnapshotAlone {
+	if i < 0 && len(l.segments) == 0 && l.unlocking.locked == "" || isSnapshotAlone {
 		return nil
 	}
-	all, err := inv.UsersChanges(ctx, l.Timeline)
+	later, err := l.laterUsers(ctx, inv)
 	if err != nil {
 		return fmt.Errorf("read the changes of users: %w", err)
 	}
-	own := lineage.UsersOf(l.Snapshot)
-	later := slices.DeleteFunc(slices.Clone(all), func(c lineage.UsersChange) bool { return !c.Follows(own) })
-	older := &OlderUsersError{Snapshot: l.Snapshot.ID}
+	own, older := lineage.UsersOf(l.Snapshot), &OlderUsersError{Snapshot: l.Snapshot.ID}
 	switch {
 	case len(later) > 0 && l.mayFollow(later[0]):
 		older.Seen = later[0].By.At
@@ -93,6 +92,37 @@ func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, re
 	}
 	l.OlderUsers, l.Notes = older, append(l.Notes, older.Error())
 	return nil
+}
+
+// laterUsers returns the changes of users that the point's snapshot lacks, oldest first. Recorders note those
+// that they see. Two snapshots show the others.
+func (l *Located) laterUsers(ctx context.Context, inv *inventory.Inventory) ([]lineage.UsersChange, error) {
+	noted, err := inv.UsersChanges(ctx, l.Timeline)
+	if err != nil {
+		return nil, err
+	}
+	users, seen := lineage.UsersOf(l.Snapshot), lineage.PositionOf(l.Snapshot)
+	isHeld := func(c lineage.UsersChange) bool { return !c.Follows(users) }
+	later := slices.DeleteFunc(slices.Clone(noted), isHeld)
+	backups, err := inv.Read(ctx, slices.DeleteFunc(inv.On(l.Timeline), func(e repo.Entry) bool {
+		// A snapshot as it was taken is right for its revision, unless another one of that revision differs.
+		return e.ID <= l.Snapshot.ID || !l.Rebuilt() && seen.Revision != 0 && e.Revision != l.Revision
+	})...)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range backups {
+		m := b.Manifest
+		if b.Problem != nil || m.MadeFrom != nil {
+			continue
+		}
+		c := lineage.UsersChange{Users: lineage.UsersOf(m), After: seen, By: lineage.PositionOf(m)}
+		c.WasEnabled, seen = c.Enabled, c.By
+		if !isHeld(c) {
+			users, later = c.Users, lineage.WithChange(later, c)
+		}
+	}
+	return later, nil
 }
 
 // mayFollow reports whether the cluster may have had a change of users at the point.

@@ -257,9 +257,5 @@ func (f *follower) readSnapshot(ctx context.Context, c *repo.Catalog, t object.T
 	}
 	f.based, f.basedAt, f.basedKeys = m.Database.Size, e.Revision, m.Database.Keys
 	rec.RaftTerm = max(rec.RaftTerm, m.Source.RaftTerm)
-	users := usersLog{last: lineage.UsersOf(m)}
-	if m.MadeFrom == nil { // otherwise its users are those of an earlier time
-		users.at = lineage.Position{Revision: e.Revision, At: e.Time()}
-	}
-	return e.Revision, users
+	return e.Revision, usersLog{last: lineage.UsersOf(m), at: lineage.PositionOf(m)}
 }

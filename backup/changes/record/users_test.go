@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
@@ -116,6 +118,31 @@ func TestChangeOfUsers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestUsersChangeUnrecorded: only a snapshot shows the change, as the recorder gets no answers about users.
+func TestUsersChangeUnrecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithUsers(t, false)
+		first := forge.Must(c.repo.Catalog(t.Context())).Backups()[0]
+		c.stop()
+		c.users.refuses.Store(true)
+		c.resume()
+		c.users.enabled.Store(true)
+		c.work(timedFlush)
+		protected := c.member.revisionAt(time.Now())
+		c.work(timedFlush)
+		c.snapshot()
+		c.work(2 * timedFlush)
+		for p, want := range map[point.Point]bool{
+			{}: false, {ID: first.ID}: false, {Revision: first.Revision}: false,
+			{Revision: protected}: true, {ID: first.ID, Revision: object.RevisionMax}: true,
+		} {
+			if got := c.asks(p); got != want {
+				t.Errorf("%+v: asks %v, want %v", p, got, want)
+			}
+		}
+	})
 }
 
 // TestUsersChangeAllDay: snapshots stay few, and no point that lacks a change is restored without consent,

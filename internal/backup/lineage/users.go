@@ -34,6 +34,15 @@ type Position struct {
 	At       time.Time       `json:"at"`
 }
 
+// PositionOf returns where a snapshot had its users. It is zero for one that was made from the log, whose
+// users are those of an earlier time.
+func PositionOf(m *manifest.Manifest) Position {
+	if m.MadeFrom != nil {
+		return Position{}
+	}
+	return Position{m.Database.Revision, m.ID.Time()}
+}
+
 // A UsersChange is one or more changes that led to Users, after one position and by another.
 type UsersChange struct {
 	Users
@@ -41,6 +50,18 @@ type UsersChange struct {
 	WasEnabled bool     `json:"was_enabled"`
 	After      Position `json:"after"`
 	By         Position `json:"by"`
+}
+
+// WithChange adds a change to sorted ones, unless one of them includes it.
+func WithChange(all []UsersChange, c UsersChange) []UsersChange {
+	i := slices.IndexFunc(all, func(o UsersChange) bool { return !c.Follows(o.Users) })
+	switch {
+	case i < 0:
+		return append(all, c)
+	case all[i].Users == c.Users, all[i].After.At.Before(c.By.At):
+		return all
+	}
+	return slices.Insert(all, i, c)
 }
 
 // usersMax bounds a usersNote, which a cluster that changes its users all day rewrites with every flush.
