@@ -1,6 +1,7 @@
 package cover
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -15,6 +16,18 @@ func at(seconds int) time.Time { return epoch.Add(time.Duration(seconds) * time.
 // mark is that of a snapshot.
 func mark(r object.Revision, seconds int) Mark {
 	return Mark{Timeline: line, Revision: r, Time: at(seconds), Kind: Sampled}
+}
+
+// TestCatchUpOfManyMarks: a recorder up to 0.7.0 has dated each batch of its catch-up by its arrival.
+func TestCatchUpOfManyMarks(t *testing.T) {
+	marks := []Mark{
+		{line, 100, at(0), Noted}, {line, 120, at(60), Noted},
+		{line, 140, at(60).Add(100 * time.Millisecond), Noted}, {line, 150, at(70), Noted},
+	}
+	_, err := Resolve([]Window{{Timeline: line, From: 100, To: 150}}, marks, line, at(30), at(100))
+	if e, ok := errors.AsType[*UndatedError](err); !ok || e.Before != 100 || e.After != 140 {
+		t.Errorf("got %v, want a time between revisions 100 and 140", err)
+	}
 }
 
 // TestResolve: each moment of a history with a pause, a gap and a second timeline.

@@ -57,14 +57,26 @@ func (e *UndatedError) Changes() hint.Text {
 		e.Timeline.String(), e.Before+1, e.After)
 }
 
-// undated refuses a time that follows the mark of a moment. It returns nil if no later revision is stored.
-func undated(ws []Window, marks []Mark, m Moment, at time.Time) error {
-	next := object.RevisionMax
+// nextDated returns the first revision after a moment that a mark shows as the newest.
+func nextDated(marks []Mark, m Moment) object.Revision {
+	first := Mark{Revision: object.RevisionMax, Kind: Sampled}
 	for _, k := range marks {
-		if k.Revision > m.Revision && k.WasNewest() {
-			next = min(next, k.Revision)
+		if k.Revision > m.Revision && k.Revision < first.Revision && k.WasNewest() {
+			first = k
 		}
 	}
+	next := first.Revision
+	for _, k := range marks { // a catch-up can have several Noted marks
+		if first.Kind == Noted && k.Kind == Noted && k.Time.Sub(first.Time) <= Precision {
+			next = max(next, k.Revision)
+		}
+	}
+	return next
+}
+
+// undated refuses a time that follows the mark of a moment. It returns nil if no later revision is stored.
+func undated(ws []Window, marks []Mark, m Moment, at time.Time) error {
+	next := nextDated(marks, m)
 	e := &UndatedError{At: at, Timeline: m.Timeline, Before: m.Revision}
 	for _, w := range ws { // in order
 		if w.Timeline == m.Timeline && w.To >= m.Revision && e.After < next {
