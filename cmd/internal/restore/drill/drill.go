@@ -78,6 +78,8 @@ type Result struct {
 	Etcd string `json:"etcd,omitempty"`
 	// AsOf is the time whose state the restore point has; zero for a file.
 	AsOf time.Time `json:"as_of,omitzero"`
+	// MayBeEarlier means that AsOf is only an upper bound.
+	MayBeEarlier bool `json:"-"`
 	// Advice is the next step after a failure, if one is known.
 	Advice hint.Text `json:"-"`
 }
@@ -96,7 +98,10 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		return Result{}, r.trial.failure
 	}
 	r.beginPhase("")
-	out := Result{Drill: r.report, Standby: r.standby, Etcd: r.trial.version, AsOf: r.asOf}
+	out := Result{Drill: r.report, Standby: r.standby, Etcd: r.trial.version}
+	if r.point != nil {
+		out.AsOf, out.MayBeEarlier = r.point.AsOf, r.point.MayBeEarlier()
+	}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
 		out.Problem, out.Advice = err.Error(), fail.AdviceOf(err)
@@ -109,7 +114,7 @@ type run struct {
 	Options
 	report  marks.Drill
 	began   time.Time
-	asOf    time.Time
+	point   *point.Located
 	standby *standby.Use
 	trial   trial
 
@@ -185,7 +190,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	r.report.Revision = plan.Revision
 	if l := plan.Located(); l != nil {
 		at := l.Resolved()
-		r.asOf = l.AsOf
+		r.point = l
 		r.report.Timeline, r.report.Snapshot, r.report.Segments = at.Timeline, at.Snapshot, at.Segments
 		if r.Located != nil {
 			r.Located(l)

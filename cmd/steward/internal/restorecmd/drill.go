@@ -261,8 +261,11 @@ func drillPage(p *term.Page, d drill.Result) {
 		p.Line("API not rehearsed: %s.", d.NoAPI)
 	}
 	if !d.AsOf.IsZero() {
-		p.Line("The restore point has the state of %s, %s ago.", term.Time(d.AsOf),
-			term.Age(max(0, d.At.Sub(d.AsOf))))
+		when := fmt.Sprintf("%s, %s ago", term.Time(d.AsOf), term.Age(max(0, d.At.Sub(d.AsOf))))
+		if d.MayBeEarlier {
+			when += ", or earlier"
+		}
+		p.Line("The restore point has the state of %s.", when)
 	}
 	p.Line("Revision %d can be restored: etcd answered after %s. The drill took %s.", d.Revision,
 		term.Seconds(d.RestoreSeconds), term.Seconds(d.Seconds))
