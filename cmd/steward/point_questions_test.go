@@ -60,6 +60,6 @@ func TestQuestionsAboutAPoint(t *testing.T) {
 	restore := []string{"restore", "data-dir", "--single", "--data-dir", dir + "/new"}
 	n.shows(`hint: type one of these`, append(restore, away, "--yes")...)
 	n.shows(`--accept-older-users\n$`, append(restore, "--yes")...)
-	n.shows(`(?s)1\) revision 2, .*2\) revision 4, .*\[1-2\] 2\n.*older users.*\] y\n.*Restore into .*Start etcd with`,
+	n.shows(`(?s)keys history .*revision\? \[2-4\] 4\n.*older users.*\] y\n.*Restore into .*Start etcd with`,
 		append(restore, away)...)
 }

@@ -27,7 +27,9 @@ type narrowTerminal struct {
 // progressBar matches what a busy machine adds to a screen.
 var progressBar = regexp.MustCompile(`(?m)^.*(\x1b\[| done \[|%).*\n`)
 
-// types returns the screen of a command whose questions are answered with yes, or with the second choice.
+var rangeQuestion = regexp.MustCompile(`\[\d+-(\d+)\] $`)
+
+// types returns the screen of a command whose questions are answered with yes, or with the last choice.
 func (n narrowTerminal) types(args ...string) string {
 	n.t.Helper()
 	keyboard, tty, err := lab.OpenTerminal(80, 24)
@@ -51,8 +53,8 @@ func (n narrowTerminal) types(args ...string) string {
 		if read > 0 && strings.HasSuffix(screen.String(), "[y/N] ") {
 			fmt.Fprintln(keyboard, "y")
 		}
-		if read > 0 && strings.HasSuffix(screen.String(), "[1-2] ") {
-			fmt.Fprintln(keyboard, "2")
+		if last := rangeQuestion.FindStringSubmatch(screen.String()); read > 0 && last != nil {
+			fmt.Fprintln(keyboard, last[1])
 		}
 	}
 	_ = cmd.Wait() // the screen has the error

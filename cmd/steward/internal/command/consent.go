@@ -54,13 +54,13 @@ func (c *Call) adviseAnswers(err error) error {
 	if i < 0 || c.FlagName(&c.points[i].flags.Revision) == "" {
 		return err
 	}
-	o := c.points[i].flags
+	o, timeFlag := c.points[i].flags, c.points[i].timeFlag
 	again := func(label string, rev object.Revision) []hint.Text {
 		flags := []string{c.FlagName(&o.Revision), fmt.Sprint(rev)}
 		if name := c.FlagName(&o.Timeline); name != "" { // another timeline may have that revision too
 			flags = append(flags, name, undated.Timeline.String())
 		}
-		return []hint.Text{hint.Plain(label), hint.F("  {%s %s}", c.Again(&o.Time, &o.Timeline), flags)}
+		return []hint.Text{hint.Plain(label), hint.F("  {%s %s}", c.Again(timeFlag, &o.Timeline), flags)}
 	}
 	return WithLines(fail.Hint(err, "type one of these"), slices.Concat(
 		[]hint.Text{hint.Plain("to see the changes between them:"), hint.F("  %s", undated.Changes())},

@@ -98,7 +98,7 @@ func (c *Call) RepeatEach(flags ...Variable) (words []string) {
 func (c *Call) RepeatAll(except ...Variable) (words []string) {
 	for _, v := range c.flagsBut(except) {
 		i := slices.IndexFunc(c.points,
-			func(p typedPoint) bool { return v == &p.flags.Time && p.isRelative() })
+			func(p typedPoint) bool { return v == p.timeFlag && p.isRelative() })
 		if i < 0 {
 			words = append(words, c.Repeat(v)...)
 		} else {

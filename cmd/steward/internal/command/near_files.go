@@ -14,6 +14,8 @@ import (
 type typedPoint struct {
 	flags *PointOptions
 	time  time.Time
+	// timeFlag is that of flags, or --since.
+	timeFlag *string
 }
 
 // adviseNearFiles returns this command with an imported file in place of a refused point. It returns nothing

@@ -90,7 +90,7 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 			c.Note("--%s %s is %s", moment, at, p.Time.UTC().Format(exactTime))
 		}
 	}
-	c.points = append(c.points, typedPoint{o, p.Time})
+	c.points = append(c.points, typedPoint{o, p.Time, &o.Time})
 	return p, err
 }
 
@@ -102,7 +102,7 @@ func (p typedPoint) isRelative() bool {
 	if p.time.IsZero() {
 		return false
 	}
-	later, err := ParseWhen(p.flags.Time, time.Now().AddDate(0, 0, 2))
+	later, err := ParseWhen(*p.timeFlag, time.Now().AddDate(0, 0, 2))
 	return err != nil || !later.Equal(p.time)
 }
 

@@ -36,18 +36,20 @@ func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
 }
 
 // PointsSince is Points for a command with the flag --since, whose value is a duration or a time.
-func (o *SpanOptions) PointsSince(c *Call, since string) (first, last point.Point, err error) {
+func (o *SpanOptions) PointsSince(c *Call, since *string) (first, last point.Point, err error) {
 	first, last, err = o.Points(c)
-	back, notDuration := human.ParseDuration(since)
+	back, notDuration := human.ParseDuration(*since)
 	switch {
-	case err != nil || since == "":
+	case err != nil || *since == "":
+		return first, last, err
 	case c.Given(&o.First.Time, &o.First.Revision):
 		err = c.Usage("--since cannot be combined with --from-time or --from-revision")
 	case notDuration == nil:
 		first.Time = time.Now().Add(-back.Abs())
 	default:
-		first.Time, err = ParseWhen(since, time.Now())
+		first.Time, err = ParseWhen(*since, time.Now())
 	}
+	c.points = append(c.points, typedPoint{&o.First, first.Time, since})
 	return first, last, err
 }
 

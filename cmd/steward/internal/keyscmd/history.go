@@ -66,7 +66,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	first, last, err := o.span.PointsSince(s.Call, o.since)
+	first, last, err := o.span.PointsSince(s.Call, &o.since)
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (o *historyOptions) conclude(ctx context.Context, c *command.Call, r *past.
 // recent edits or deletions begins a day ago by default.
 func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, recent string,
 ) (r *past.Repo, w past.Window, err error) {
-	w.Since, w.Until, err = o.span.PointsSince(s.Call, o.since)
+	w.Since, w.Until, err = o.span.PointsSince(s.Call, &o.since)
 	if err != nil {
 		return nil, w, err
 	}

@@ -83,12 +83,12 @@ func (src *Source) ask(ctx context.Context, cause string, answers []answer, othe
 			errors.New("a break in history needs a decision; nothing was changed"),
 			hint.F("type one of these; %s", otherwise)), commands)
 	}
-	n, err := src.pick(ctx, "Use which history?", len(answers))
+	n, err := src.pick(ctx, "Use which history?", 1, len(answers))
 	if err != nil {
 		return "", err
 	}
-	src.Point = answers[n].Point
-	return answers[n].store, nil
+	src.Point = answers[n-1].Point
+	return answers[n-1].store, nil
 }
 
 // chooseRevision asks before a restore to a time that has no certain revision. Without a person, that time is
@@ -105,27 +105,25 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 	}
 	s.Note("%v.", undated)
 	s.Note("To see the changes between them: %s", undated.Changes())
-	s.Note("  1) revision %d, before those changes", undated.Before)
-	s.Note("  2) revision %d, after them", undated.After)
-	revisions := []object.Revision{undated.Before, undated.After}
-	n, err := src.pick(ctx, "Restore which one?", len(revisions))
+	n, err := src.pick(ctx, "Restore which revision?", int(undated.Before), int(undated.After))
 	if err == nil {
-		src.Point.Timeline, src.Point.Revision, src.Point.Time = undated.Timeline, revisions[n], time.Time{}
+		src.Point.Timeline, src.Point.Revision, src.Point.Time = undated.Timeline, object.Revision(n), time.Time{}
 	}
 	return err
 }
 
-// pick returns the index of the numbered answer that a person types.
-func (src *Source) pick(ctx context.Context, question string, answers int) (int, error) {
+// pick returns the number within a range that a person types.
+func (src *Source) pick(ctx context.Context, question string, first, last int) (int, error) {
 	s := src.session
 	word, err := command.Typed(ctx, s.Call, func() (string, error) {
-		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [1-%d]", question, answers))
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [%d-%d]", question, first, last))
 	})
 	n, _ := strconv.Atoi(word)
-	if err == nil && (n < 1 || n > answers) {
-		err = fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+	if err == nil && (n < first || n > last) {
+		err = fail.New(fail.Failed, errors.New("aborted; nothing was changed"),
+			hint.F("answer with a number from %d to %d", first, last))
 	}
-	return n - 1, err
+	return n, err
 }
 
 // commandFor returns the command as it was typed, with the flags that give an answer.
