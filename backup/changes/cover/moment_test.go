@@ -21,8 +21,10 @@ func mark(r object.Revision, seconds int) Mark {
 // TestCatchUpOfManyMarks: a recorder up to 0.7.0 has dated each batch of its catch-up by its arrival.
 func TestCatchUpOfManyMarks(t *testing.T) {
 	marks := []Mark{
-		{line, 100, at(0), Noted}, {line, 120, at(60), Noted},
-		{line, 140, at(60).Add(100 * time.Millisecond), Noted}, {line, 150, at(70), Noted},
+		{line, 100, at(0), Noted},
+		{line, 120, at(60), Noted},
+		{line, 140, at(60).Add(100 * time.Millisecond), Noted},
+		{line, 150, at(70), Noted},
 	}
 	_, err := Resolve([]Window{{Timeline: line, From: 100, To: 150}}, marks, line, at(30), at(100))
 	if e, ok := errors.AsType[*UndatedError](err); !ok || e.Before != 100 || e.After != 140 {

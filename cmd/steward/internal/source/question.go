@@ -107,7 +107,8 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 	s.Note("To see the changes between them: %s", undated.Changes())
 	n, err := src.pick(ctx, "Restore which revision?", int(undated.Before), int(undated.After))
 	if err == nil {
-		src.Point.Timeline, src.Point.Revision, src.Point.Time = undated.Timeline, object.Revision(n), time.Time{}
+		p := &src.Point
+		p.Timeline, p.Revision, p.Time = undated.Timeline, object.Revision(n), time.Time{}
 	}
 	return err
 }
