@@ -20,8 +20,10 @@ var ErrNotYet = errors.New("a recorder can take a minute to confirm that nothing
 // explainRecent adds ErrNotYet if the time follows everything known, and a recorder seems to be at work.
 func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
 	follows := func(m cover.Mark) bool { return m.WasNewest() && !m.Time.Before(l.point.Time) }
+	// The marks lack the segments of a timeline that has no snapshot yet.
+	signs := append(closingTimes(l.catalog.Segments), known...)
 	atWork := func(m marks.Recorded) bool {
-		return m.Ended == "" && l.Now.Sub(lastSeen(m, known)) < lineage.Grace &&
+		return m.Ended == "" && l.Now.Sub(lastSeen(m, signs)) < lineage.Grace &&
 			(l.point.Timeline == m.Timeline || l.point.Timeline == object.Timeline{})
 	}
 	_, isUndated := errors.AsType[*cover.UndatedError](refusal)
@@ -30,6 +32,13 @@ func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
 	}
 	return fail.Refused(fmt.Errorf("%w; %w", refusal, ErrNotYet),
 		hint.F("%s; or wait a minute, and pass the time %s", fail.AdviceOf(refusal), formatTime(l.point.Time)))
+}
+
+func closingTimes(segs []object.Segment) (all []cover.Mark) {
+	for _, s := range segs {
+		all = append(all, cover.Mark{Timeline: s.Timeline, Time: s.Time()})
+	}
+	return all
 }
 
 // lastSeen returns the latest time on a mark's timeline. The first mark of a recorder may have none.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -151,10 +150,7 @@ func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error
 
 // readLastRecorded returns the recorders' marks, with the time of the last segment where that is later.
 func readLastRecorded(ctx context.Context, inv *inventory.Inventory) ([]marks.Recorded, error) {
-	var closed []cover.Mark
-	for _, s := range repo.WithoutForgedSegments(inv.Repo, inv.Catalog).Segments {
-		closed = append(closed, cover.Mark{Timeline: s.Timeline, Time: s.Time()})
-	}
+	closed := closingTimes(repo.WithoutForgedSegments(inv.Repo, inv.Catalog).Segments)
 	all, err := ReadRecorded(ctx, inv.Repo, inv.Catalog)
 	for i, m := range all {
 		all[i].Time = lastSeen(m, closed)
