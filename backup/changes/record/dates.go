@@ -2,6 +2,7 @@ package record
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"etcd-steward/backup/changes"
@@ -40,6 +41,9 @@ func (s *session) sampleRevisions(ctx context.Context) {
 	s.sampleRevision(ctx)
 	for range ticks(ctx, sampleEvery) {
 		s.sampleRevision(ctx)
+	}
+	if _, isTrouble := errors.AsType[*troubleError](context.Cause(ctx)); isTrouble {
+		return // the samples may be of another history
 	}
 	s.r.mu.Lock()
 	defer s.r.mu.Unlock()

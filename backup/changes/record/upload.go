@@ -37,8 +37,8 @@ type uploader struct {
 // run stores segments, oldest first, until ctx ends.
 func (u *uploader) run(ctx context.Context) {
 	var failures int
-	var marked time.Time
 	began := time.Now()
+	marked := began // an earlier mark could precede the comparison that refuses a stray etcd
 	isConfirmed := false
 	for ctx.Err() == nil {
 		changed := u.queue.change()
