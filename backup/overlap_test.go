@@ -346,7 +346,7 @@ func TestGarbageSegments(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.repo = opened
+			r.repo = opened.TrustingAnybody()
 			for _, p := range []point.Point{{}, {Revision: top}, {Revision: top - 7}} {
 				w.data = nil
 				if got := valueOf(t, r, p, base+5); got != "v" {

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )
 
@@ -80,6 +81,7 @@ func TestWarnings(t *testing.T) {
 	var said strings.Builder
 	for _, r := range c.runners {
 		r.Say = func(line string) { mu.Lock(); defer mu.Unlock(); said.WriteString(line + "\n") }
+		r.Warn = func(w term.Warning) { r.Say(w.String()) }
 	}
 	c.until(cluster.Start)
 	m.check(c.on(m.names, c.rollback))

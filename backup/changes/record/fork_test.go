@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/faults"
@@ -52,7 +53,7 @@ func (r *rig) master(i int) *master {
 		}
 		return nil
 	}})
-	if m.o.Repo, err = repo.Open(r.t.Context(), wrapped, "test"); err != nil {
+	if m.o.Repo, err = repotest.TrustingAnybody(repo.Open(r.t.Context(), wrapped, "test")); err != nil {
 		r.t.Fatal(err)
 	}
 	m.o.Host, m.o.Cluster.Endpoints, m.o.Cluster.Local = fmt.Sprint("m", i), r.c.Endpoints()[i:i+1], true
