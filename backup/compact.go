@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/forked"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -138,13 +139,15 @@ func (o *CompactOptions) completeFork(ctx context.Context) error {
 
 // locate finds the point to compact. Only a dry run may leave a break in history undecided.
 func (o *CompactOptions) locate(ctx context.Context, now time.Time) (*point.Located, error) {
-	locate := point.Choose
-	if o.DryRun {
-		locate = point.LocateListed
+	inv, err := inventory.Take(ctx, o.Repo)
+	if err == nil && !o.DryRun { // not Choose: older users and revocations are questions for a restore
+		err = point.CheckDecided(ctx, inv.Repo, o.Point)
 	}
-	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
+	if err != nil {
+		return nil, err
+	}
+	l, _, err := point.LocateListed(ctx, inv.Repo, o.Point, point.Options{
 		Identities: o.Identities, Now: now,
-		Users: point.AcceptOlderUsers,   // a restore of the result asks
 		Whole: true, KeepSnapshot: true, // the new snapshot must not have older users than the last one
 	})
 	return l, err

@@ -21,11 +21,16 @@ type Signer struct {
 	Backups       bool      `json:"backups"`
 	Verifications bool      `json:"verifications"`
 	Revoked       time.Time `json:"revoked,omitzero"`
+	// Unverified is the earliest time since which a list that cannot be verified revokes the key.
+	Unverified time.Time `json:"revoked_unverified,omitzero"`
 	// Newest is the newest backup signed by the key, among those that Signers reads.
 	Newest object.SnapshotID `json:"newest_backup,omitempty"`
 	// Claimed is set if the key is not pinned: Host is only the backups' own claim.
 	Claimed bool `json:"claimed,omitempty"`
 }
+
+// IsRevokedBy reports whether a verified revocation has ended the trust in the key by a time.
+func (s Signer) IsRevokedBy(t time.Time) bool { return !s.Revoked.IsZero() && !s.Revoked.After(t) }
 
 // signersRead is how many of the newest backups Signers reads.
 const signersRead = 50
@@ -41,6 +46,11 @@ func Signers(ctx context.Context, r *repo.Repo) ([]Signer, error) {
 		byKey[p.Key] = &Signer{
 			Pin: p.Pin, Backups: p.Roles&trust.Host != 0, Verifications: p.Roles&trust.Verifier != 0,
 			Revoked: p.Revoked,
+		}
+	}
+	for _, u := range r.Trust().Unverified() {
+		if s := byKey[u.Pin.Key]; s != nil && (s.Unverified.IsZero() || u.Since.Before(s.Unverified)) {
+			s.Unverified = u.Since
 		}
 	}
 	catalog, err := repo.BackupCatalog(ctx, r)

@@ -1,6 +1,7 @@
 package point
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,7 +40,7 @@ func newChoice(label string, side lineage.Side, p Point) Choice {
 }
 
 // Choose is CheckDecided and LocateListed, from one listing. It is for callers that act on the point, and so
-// refuses older users with an [*OlderUsersError].
+// also refuses it with a [*RevokedError] or an [*OlderUsersError].
 func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *repo.Catalog, error) {
 	inv, err := inventory.Take(ctx, r)
 	if err == nil {
@@ -49,6 +50,9 @@ func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *r
 		return nil, nil, err
 	}
 	l, c, err := LocateListed(ctx, inv.Repo, p, o)
+	if !inv.Unattended {
+		err = cmp.Or(checkRevoked(ctx, inv, p, o, l, c), err)
+	}
 	if err == nil {
 		err = l.AskForUsers(ctx, o.Users)
 	}

@@ -20,7 +20,7 @@ import (
 // continue, repeat the call with a [UsersConsent].
 type OlderUsersError struct {
 	Snapshot object.SnapshotID
-	// Seen is when a recorder noticed the change; zero if that is unknown.
+	// Seen is when a recorder or a snapshot showed the change; zero if that is unknown.
 	Seen time.Time
 	// Unprotected means that authentication was turned on, and is off in the snapshot.
 	Unprotected bool
@@ -36,7 +36,7 @@ func (e *OlderUsersError) Error() string {
 	if e.Unprotected {
 		return fmt.Sprintf("authentication was turned on %s: restored to this point, etcd asks for no password", when)
 	}
-	return fmt.Sprintf("users, roles or passwords were changed %s: this restore point has the older ones", when)
+	return fmt.Sprintf("users, roles or passwords were changed %s: this restore point may have the older ones", when)
 }
 
 // A UsersConsent returns nil if a restore may bring older users back, and otherwise that restore's error.

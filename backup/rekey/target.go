@@ -99,7 +99,8 @@ func (r *run) copyDocuments(ctx context.Context) error {
 	for _, prefix := range []string{"successors/", "signers/"} {
 		for info, err := range r.From.Store().List(ctx, prefix, "") {
 			// Adopted objects get new bytes, and signatures of their own.
-			if err == nil && !strings.HasPrefix(info.Key, adoption.Prefix) {
+			if err == nil && !strings.HasPrefix(info.Key, string(adoption.Snapshots)) &&
+				!strings.HasPrefix(info.Key, string(adoption.Segments)) {
 				err = r.copyDocument(ctx, info.Key)
 			}
 			if err != nil {

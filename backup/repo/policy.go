@@ -30,6 +30,13 @@ func (r *Repo) TrustingAnybody() *Repo {
 	return r
 }
 
+// Judging returns the same repository under another policy. It shares no listing and no verdict with r.
+func Judging(r *Repo, p *trust.Policy) *Repo {
+	other, _ := OpenLater(r.whole, r.docs.Cluster) // r has a valid name
+	other.owner = r.owner
+	return other.Trusting(p)
+}
+
 // Trust returns the policy of Trusting; nil if there is none.
 func (r *Repo) Trust() *trust.Policy { return r.docs.Trust }
 

@@ -33,6 +33,10 @@ type Policy struct {
 	// RosterCluster names the repository with that roster, if the masters have several. If it is empty, each
 	// repository has its own.
 	RosterCluster string
+	// IgnoreUnverified restores as if the revocations that this machine cannot verify were dismissed.
+	IgnoreUnverified bool
+
+	usesRevoked bool
 }
 
 // Accept returns nil if an object may be used, and otherwise ErrUntrusted with exit code Unsafe. The object's
@@ -46,7 +50,13 @@ func (p *Policy) Accept(what string, v Verdict, host string) error {
 
 // Uses reports whether an object may be used.
 func (p *Policy) Uses(v Verdict) bool {
-	return p == nil || v.State == Trusted || p.AllowUnsigned != "" || p.Caretaker && !p.Ring.Decided()
+	switch {
+	case p == nil || v.State == Trusted || p.AllowUnsigned != "":
+		return true
+	case v.State == Revoked:
+		return p.usesRevoked
+	}
+	return p.Caretaker && !p.Ring.Decided()
 }
 
 // Obeys reports whether a document can hold back a job or a notification. It is Believes, except that a

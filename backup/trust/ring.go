@@ -61,6 +61,9 @@ type Ring struct {
 	verifiers bool         // only verifiers may sign verifications
 	roster    []Key
 	own       Key // zero until this machine has one
+
+	unverified map[string][]Unverified // by repository
+	earlier    map[string]*earlier     // by name
 }
 
 // Add pins a key for a role.
@@ -114,8 +117,16 @@ func (r *Ring) AddOwn(p Pin) {
 // sharesOwn reports whether pins, a list or the roster name the key of AddOwn as a host's.
 func (r *Ring) sharesOwn() bool {
 	r.mu.RLock()
+	own := r.own
+	r.mu.RUnlock()
+	return r.IsMaster() && !r.Revoked(own)
+}
+
+// IsOwn reports whether a key is that of AddOwn.
+func (r *Ring) IsOwn(k Key) bool {
+	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return (r.shared[r.own]&Host != 0 || slices.Contains(r.roster, r.own)) && r.keys[r.own].Revoked.IsZero()
+	return k == r.own
 }
 
 // AddOwnOperator pins the operator's key on this machine. The lists that it has signed decide about hosts.
@@ -212,7 +223,7 @@ func (r *Ring) Judge(role Role, text []byte, s Signature, at time.Time) Verdict 
 		return Verdict{State: Unknown, Key: s.Key}
 	case p.Roles&role == 0:
 		return Verdict{State: Unknown, Key: s.Key, Host: p.Host}
-	case !p.Revoked.IsZero() && at.After(p.Revoked):
+	case !p.Revoked.IsZero() && at.After(p.Revoked) && !r.isEarlier(p, text):
 		return Verdict{State: Revoked, Key: s.Key, Host: p.Host}
 	}
 	return Verdict{State: Trusted, Key: s.Key, Host: p.Host}

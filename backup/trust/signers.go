@@ -90,6 +90,12 @@ func (a *AllowedSigners) Revoke(p Pin, from time.Time) {
 	a.Signers = append(a.Signers, AllowedSigner{Host: p.Host, Key: p.Key, Added: from, Revoked: from})
 }
 
+// Revokes reports whether the trust in a key has ended by a time.
+func (a *AllowedSigners) Revokes(k Key, by time.Time) bool {
+	return slices.ContainsFunc(a.Signers,
+		func(s AllowedSigner) bool { return s.Key == k && !s.Revoked.IsZero() && !s.Revoked.After(by) })
+}
+
 // Apply pins the keys of a list, and revokes its revoked keys, also if they are pinned elsewhere.
 func (a *AllowedSigners) Apply(r *Ring) {
 	for _, s := range a.Signers {

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -62,4 +63,40 @@ func TestQuestionsAboutAPoint(t *testing.T) {
 	n.shows(`--accept-older-users\n$`, append(restore, "--yes")...)
 	n.shows(`(?s)keys history .*revision\? \[2-4\] 4\n.*older users.*\] y\n.*Restore into .*Start etcd with`,
 		append(restore, away)...)
+}
+
+// TestQuestionAboutARevocation: at a terminal, a person chooses between the points, and a wrong answer
+// restores nothing.
+func TestQuestionAboutARevocation(t *testing.T) {
+	t.Parallel()
+	etcd, dir := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true}), t.TempDir()
+	stored := t.TempDir()
+	on := func(machine string) narrowTerminal {
+		return narrowTerminal{t, []string{
+			"STEWARD_CONFIG=" + os.DevNull, "STEWARD_STORE=" + stored, "HOME=" + dir + "/" + machine,
+			"STATE_DIRECTORY=" + dir, "CACHE_DIRECTORY=" + dir, "STEWARD_STATE=" + dir,
+			"ETCDCTL_ENDPOINTS=" + etcd.Endpoint(0),
+		}}
+	}
+	create := []string{"backup", "create", "--no-encryption"}
+	on("a").types(create...)
+	old := time.Now().Add(-2 * time.Hour)
+	for _, file := range forge.Must(filepath.Glob(stored + "/main/*/snapshots/*/*")) {
+		if err := os.Chtimes(file, old, old); err != nil {
+			t.Fatal(err)
+		}
+	}
+	forge.Must(etcd.Client(t).Put(t.Context(), "key", "later"))
+	on("a").types(create...)
+	on("a").types("backup", "trust", "revoke", forge.Must(os.Hostname()), "--since", "-1h")
+
+	restore := []string{"restore", "data-dir", "--single", "--data-dir"}
+	on("a").shows(`(?s)1\) without those data: revision 1 .*2\) with them: revision 2 .*\[1-2\] 2\n.*Start etcd`,
+		append(restore, dir+"/verified")...)
+	on("b").shows(`(?s)1\) if that is true: revision 1 .*2\) if that is false: revision 2 .*\] 2\n.*Start etcd`,
+		append(restore, dir+"/unverified")...)
+	const refusal = "nothing was changed\nhint: answer with a number from 1 to 2\n"
+	if !strings.HasSuffix(on("b").answers("3", append(restore, dir+"/none")...), refusal) {
+		t.Errorf("the screen above does not end with %q", refusal)
+	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -32,6 +33,12 @@ var rangeQuestion = regexp.MustCompile(`\[\d+-(\d+)\] $`)
 // types returns the screen of a command whose questions are answered with yes, or with the last choice.
 func (n narrowTerminal) types(args ...string) string {
 	n.t.Helper()
+	return n.answers("", args...)
+}
+
+// answers is types with another answer to the question for a number.
+func (n narrowTerminal) answers(number string, args ...string) string {
+	n.t.Helper()
 	keyboard, tty, err := lab.OpenTerminal(80, 24)
 	if err != nil {
 		n.t.Skipf("no pseudo-terminals here: %v", err)
@@ -54,7 +61,7 @@ func (n narrowTerminal) types(args ...string) string {
 			fmt.Fprintln(keyboard, "y")
 		}
 		if last := rangeQuestion.FindStringSubmatch(screen.String()); read > 0 && last != nil {
-			fmt.Fprintln(keyboard, last[1])
+			fmt.Fprintln(keyboard, cmp.Or(number, last[1]))
 		}
 	}
 	_ = cmd.Wait() // the screen has the error

@@ -56,6 +56,7 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 	"master":    cmdMaster,
 	"dryrun":    cmdDryRun,
 	"alarm":     cmdAlarm,
+	"enroll":    cmdEnroll,
 }
 
 // late is what a command says of a cluster on a busy machine. Scripts also make members silent on purpose.

@@ -239,8 +239,8 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 	for name := range strings.FieldsSeq(m1.Must(t, "ls", "/root/"+dir)) {
 		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "etcd")
 	}
-	if !strings.Contains(d.recovers(m.Machine, steps[2]), " m3. Type this") {
-		t.Error("no task names the lost host, which the roster has")
+	if !strings.Contains(d.recovers(m.Machine, steps[2]), "m3 is revoked") {
+		t.Error("the lost host, which the roster has, is not revoked")
 	}
 	d.wantSucceeded(after)
 }
@@ -281,7 +281,7 @@ func TestRecoverSuccessorWithoutCAKey(t *testing.T) {
 		d.outcome(run)
 	}
 	screen = strings.Join(strings.Fields(d.recovers(m.Machine, command)), " ")
-	for _, task := range []string{"name m3 by its old address", "old key of m3", "default.bak-"} {
+	for _, task := range []string{"name m3 by its old address", "m3 is revoked", "default.bak-"} {
 		if !strings.Contains(screen, task) {
 			t.Errorf("the last run has no task %q", task)
 		}

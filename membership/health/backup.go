@@ -102,6 +102,8 @@ type Backup struct {
 	WithoutDaemon string
 	// CAKeys are the files that this master's kit omits, although nobody has chosen that.
 	CAKeys []string
+	// Unverified describes the revocations that nobody has confirmed or dismissed.
+	Unverified []string
 	// ExampleKeys are the fields of the configuration that have a key of an example.
 	ExampleKeys []string
 	// Unprotected are the machine's other etcds that no configured cluster backs up.
@@ -177,7 +179,7 @@ func (b backupJudge) judgeAll() {
 	for _, f := range []func(){
 		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
 		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,
-		b.judgeLoss, b.judgeDrop, b.judgeOwnKey, b.judgePlan, b.judgeSettings,
+		b.judgeLoss, b.judgeDrop, b.judgeOwnKey, b.judgeRevocations, b.judgePlan, b.judgeSettings,
 	} {
 		f()
 	}

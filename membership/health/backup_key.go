@@ -12,6 +12,8 @@ type UntrustedKey struct {
 	Host, Key string
 	// Roster and List report that the configuration has a roster, or a list of allowed signers.
 	Roster, List bool
+	// Revoked reports that the key was trusted once.
+	Revoked bool
 }
 
 // judgeOwnKey leaves stewardd ready: with a flag, these backups can be restored.
@@ -25,6 +27,9 @@ func (b backupJudge) judgeOwnKey() {
 		Evidence: fmt.Sprintf("no pin or roster has %s %s", k.Host, k.Key),
 	}
 	switch {
+	case k.Revoked:
+		f.Evidence = fmt.Sprintf("%s %s is revoked", k.Host, k.Key)
+		f.Next = hint.F("once this master is clean, rename the file that trust.key_file names; then: {steward setup --join}")
 	case k.Roster:
 		f.Next = hint.F("with the join code: {steward setup --join}")
 	case k.List:
@@ -34,6 +39,21 @@ func (b backupJudge) judgeOwnKey() {
 			k.Host+" "+k.Key)
 	}
 	b.add(Warning, "key-untrusted", 0, f)
+}
+
+// judgeRevocations leaves stewardd ready: anybody who can write to the store can cause this finding.
+func (b backupJudge) judgeRevocations() {
+	if len(b.Unverified) == 0 {
+		return
+	}
+	evidence := b.Unverified[0]
+	if more := len(b.Unverified) - 1; more > 0 {
+		evidence += fmt.Sprintf("; and %d more", more)
+	}
+	b.add(Warning, "revocation-unverified", 0, draft{
+		Text: "the store has an unverified revocation: a restore may stop and ask about it", Evidence: evidence,
+		Next: hint.F("confirm or dismiss it: {steward backup trust list}"),
+	})
 }
 
 func (b backupJudge) judgeExampleKeys() {

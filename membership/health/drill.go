@@ -11,6 +11,9 @@ import (
 // remindAfter is how long a drill, or the check of an identity, is taken as proof.
 const remindAfter = 90 * 24 * time.Hour
 
+// moveIdentityWithin is how long a person has after setup to take the identity off the master.
+const moveIdentityWithin = 24 * time.Hour
+
 // Rehearsal is what is known of drills, and of the checks of the operator's identity.
 type Rehearsal struct {
 	// Proven is the end of the last successful drill; zero: there was none. RestoreSeconds is how long it
@@ -23,6 +26,9 @@ type Rehearsal struct {
 	Failure string
 	// IdentityOnMaster reports that this machine's configuration allows drills or a standby on a master.
 	IdentityOnMaster bool
+	// IdentityLeft is a file on this master that setup has written at IdentityWritten.
+	IdentityLeft    string
+	IdentityWritten time.Time
 	// IdentitySince is the last check of the identity or, if IdentityChecked is not set, the time of the
 	// first backup. It is zero if backups are not encrypted.
 	IdentitySince   time.Time
@@ -59,7 +65,17 @@ func (b backupJudge) judgeRehearsal() {
 			Next: hint.F("{steward identity check --identity FILE}"),
 		})
 	}
-	if r.IdentityOnMaster {
+	if r.IdentityLeft != "" {
+		severity := Warning
+		if b.Now.Sub(r.IdentityWritten) < moveIdentityWithin {
+			severity = Info
+		}
+		b.add(severity, "identity-on-master", 0, draft{
+			Text:     "the identity is still on this master: an intruder here could read every backup",
+			Evidence: "setup wrote it to " + r.IdentityLeft,
+			Next:     hint.F("keep two copies elsewhere, and check each with {steward identity check --identity FILE}; then: {rm %s}", r.IdentityLeft),
+		})
+	} else if r.IdentityOnMaster {
 		b.add(Info, "identity-on-master", 0, draft{
 			Text:     "this master may hold the identity: an intruder here could read every backup",
 			Evidence: "allow_identity_on_master is true for drill or standby",

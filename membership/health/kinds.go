@@ -169,8 +169,10 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("history-unchecked", trait.OfBackups, trait.WarningAlerts),
 	// info for about a day: More than half of at least 10 keys were deleted.
 	row("keys-dropped", trait.OfBackups, trait.Published),
-	// warning: This host signs with a key that it does not trust itself, as after losing its state directory.
+	// warning: This host signs with a revoked key, or with an unknown one, as after losing its state directory.
 	row("key-untrusted", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
+	// warning: A list in the store revokes a host without the join code's signature, or cannot be read.
+	row("revocation-unverified", trait.OfBackups),
 	// warning: The configuration has a key from a published example.
 	row("example-keys", trait.OfBackups),
 	// info at 30 days, warning at 14: The SAS token of the store or of a copy expires soon.
@@ -206,7 +208,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row(StoreShared, trait.OfBackups, trait.Published),
 	// info at 90 days: Nobody has recently checked that the identity still exists.
 	row("identity-unchecked", trait.OfBackups),
-	// info: `allow_identity_on_master` is set.
+	// info; warning after a day: The identity that setup wrote is still on this master. Only root sees that.
+	// It is also an info while `allow_identity_on_master` is set.
 	row("identity-on-master", trait.OfBackups),
 	// info; warning after 15 min without progress: A plan, such as a restore, is unfinished.
 	row("plan-open", trait.OfBackups, trait.WarningAlerts),

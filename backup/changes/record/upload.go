@@ -219,7 +219,9 @@ func (u *uploader) mergeMark(ctx context.Context) {
 	defer cancel()
 	stored, err := u.o.Repo.Marks().MergeRecorded(ctx, rec)
 	if err != nil {
-		u.o.Log.Warn("recorder mark not written", "error", err)
+		if !errors.Is(ctx.Err(), context.Canceled) { // a recorder that stops writes its last mark itself
+			u.o.Log.Warn("recorder mark not written", "error", err)
+		}
 		return
 	}
 	u.queue.noteMark(rec)

@@ -43,6 +43,13 @@ func signedText(key string, doc []byte) (text []byte, signature string) {
 	return text, signature
 }
 
+// SignedText returns what the signature of a document covers, and that signature; zero if it has none.
+func (d *Documents) SignedText(key string, doc []byte) ([]byte, trust.Signature) {
+	text, signature := signedText(d.SignedKey(key), doc)
+	s, _ := trust.ParseSignature(signature)
+	return text, s
+}
+
 // Seal is the function Seal for the document of a key, signed if the repository signs.
 //
 //nolint:unparam // each kind has a version of its own

@@ -206,6 +206,18 @@ func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string,
 	return newCode, nil
 }
 
+// keepRevocations signs those of the earlier code with the new one. They would become unverified.
+func (e *Enrollment) keepRevocations(ctx context.Context, r *repo.Repo) error {
+	if !e.ReplacesCode() {
+		return nil
+	}
+	before, err := e.Before.TrustPolicy()
+	if err != nil {
+		return err
+	}
+	return repo.Judging(r, before).Signers().SignAgain(ctx, e.code.Signer())
+}
+
 func (e *Enrollment) storeRoster(ctx context.Context, r *repo.Repo) error {
 	if e.joinCommand.IsZero() {
 		return roster.Replace(ctx, r.Documents(), e.code.Signer(), &e.Roster)

@@ -66,6 +66,9 @@ func (p Proof) Run(ctx context.Context) (backup *manifest.Manifest, newCode stri
 	if err := p.proveCAKeys(ctx); err != nil {
 		return nil, "", err
 	}
+	if err := p.Enrollment.keepRevocations(ctx, p.Repo); err != nil {
+		p.Master.Note("%s", hint.F("the new code has not signed the revocations (%v); see {steward backup trust list}", err))
+	}
 	newCode, err = p.Enrollment.Publish(ctx, p.Repo)
 	return backup, newCode, err
 }

@@ -36,6 +36,8 @@ type Checkup struct {
 	Hint func(error) string
 	// Memory is what stewardd remembers of the repository. Commands leave it nil, and its file is read.
 	Memory *memory.Memory
+	// StateDir is root's. stewardd, which cannot read it, leaves it empty.
+	StateDir string
 	// Own is this machine's member, if its log could be read.
 	Own Founder
 

@@ -2,6 +2,7 @@ package checkup
 
 import (
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/membership/health"
 )
 
@@ -19,11 +20,27 @@ func (k *Checkup) untrustedKey(r reader) *health.UntrustedKey {
 	}
 	scheduled := r.Memory.Store != "" && !k.Cluster.Schedules().Snapshot.IsNever()
 	signs := scheduled || r.Newest != nil && r.Newest.Signed.Key == own.Key
-	if !signs || p.Ring.Revoked(own.Key) { // a revoked key's backups do not count here either
+	if !signs {
 		return nil
 	}
 	return &health.UntrustedKey{
 		Host: own.Host, Key: own.Key.String(),
 		Roster: p.RosterKey != trust.Key{}, List: len(k.Config.Trust.Operators) > 0,
+		Revoked: p.Ring.Revoked(own.Key),
+	}
+}
+
+// addSecrets adds the revocations that await a decision, and the identity that setup has left on this master.
+func (k *Checkup) addSecrets(b *health.Backup, p *trust.Policy) {
+	for _, u := range p.Unverified() {
+		b.Unverified = append(b.Unverified, u.String())
+	}
+	if k.StateDir == "" || k.Config.Trust.RosterKey == "" || k.masterName() == "" {
+		return
+	}
+	for _, f := range provision.IdentitiesLeft(k.StateDir) {
+		if !b.Rehearsal.IdentityOnMaster || f.Path != k.Config.Encryption.IdentityFile {
+			b.Rehearsal.IdentityLeft, b.Rehearsal.IdentityWritten = f.Path, f.Written
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,8 +77,8 @@ func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys handover.Machi
 	if err != nil {
 		return nil, err
 	}
-	if p := site.Repo.Trust(); b.AllowUnsigned != "" {
-		p.AllowUnsigned = b.AllowUnsigned
+	if p := site.Repo.Trust(); p != nil { // a person has chosen the point, and a later list must not stop the plan
+		p.AllowUnsigned, p.IgnoreUnverified = cmp.Or(b.AllowUnsigned, p.AllowUnsigned), true
 	}
 	site.Keys, site.Identities = keys, n.sharedIdentities(keys)
 	site.Inspect = n.readingAuthorities(nil, n.warnOfAuthorities)

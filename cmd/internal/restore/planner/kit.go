@@ -133,7 +133,7 @@ func (k *RestoredKit) loadKit(ctx context.Context, n *Node, from string, id obje
 func readKit(ctx context.Context, all kits.Kits, host string, id object.SnapshotID, ids []age.Identity) (
 	*kits.Kit, *kit.Kit, error,
 ) {
-	found, err := all.Find(ctx, host, id)
+	found, err := all.Choose(ctx, host, id)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -55,6 +55,7 @@ func trustList(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	all := known.all
+	defer known.adviseOnUnverified()
 	if err := s.Answer(all, func(p *term.Page) {
 		t := term.NewTable("host", "key", "signs", "state")
 		for _, signer := range all {
@@ -73,6 +74,18 @@ func trustList(ctx context.Context, s *command.Session) error {
 	return nil
 }
 
+func (s *signers) adviseOnUnverified() {
+	p := s.repo.Trust()
+	all := p.Unverified()
+	if s.cautionOfUnverified(); len(all) == 0 || s.JSON() {
+		return
+	}
+	if i := slices.IndexFunc(all, func(u trust.Unverified) bool { return !u.IsUnread() }); i >= 0 {
+		s.Note("if a colleague wrote that, %s: %s", withAuthority(p), all[i].Confirmation())
+	}
+	s.Note("if it is false: %s", hint.F("{steward backup trust revoke --dismiss}"))
+}
+
 func signsWhat(s backup.Signer) string {
 	var what []string
 	if s.Backups || s.Claimed {
@@ -86,6 +99,8 @@ func signsWhat(s backup.Signer) string {
 
 func signerState(s backup.Signer) string {
 	switch {
+	case !s.Unverified.IsZero():
+		return "disputed"
 	case !s.Revoked.IsZero():
 		return "revoked " + s.Revoked.UTC().Format(time.DateOnly)
 	case s.Claimed:
@@ -146,17 +161,27 @@ func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
 	if o.verifier {
 		roles = trust.Verifier
 	}
-	return known.change(ctx, o.replaceList, func(list *trust.AllowedSigners) (string, error) {
+	key, err := known.operatorKey()
+	if err != nil {
+		return err
+	}
+	done := "nothing to change"
+	err = known.repo.Signers().Change(ctx, key, o.replaceList, func(list *trust.AllowedSigners) (bool, error) {
 		changed, err := list.Allow(pin, roles, time.Now())
-		if errors.Is(err, trust.ErrRevoked) {
-			err = fail.Refused(err, "on "+pin.Host+
-				", rename the file that trust.key_file names and restart stewardd: it creates a new key")
+		if changed {
+			done = pin.Host + " is trusted"
 		}
-		if err != nil || !changed {
-			return "", err
-		}
-		return pin.Host + " is trusted", nil
+		return changed, err
 	})
+	if errors.Is(err, trust.ErrRevoked) {
+		return fail.Refused(err, "on "+pin.Host+
+			", rename the file that trust.key_file names and restart stewardd: it creates a new key")
+	}
+	if err == nil {
+		s.Note("%s", done)
+		known.noteUnpinned(key)
+	}
+	return err
 }
 
 // hostKey returns the trusted key of a host, or the unknown one that signed its backups if a person confirms
@@ -190,103 +215,40 @@ func (s *signers) hostKey(ctx context.Context, host string) (trust.Key, error) {
 	return claimed[0].Key, s.Confirm(ctx, "Does `steward config show` on "+host+" print the same key?")
 }
 
-type trustRevokeOptions struct {
-	since       string
-	replaceList bool
-}
-
-func trustRevokeCommand() *command.Spec {
-	o := new(trustRevokeOptions)
-	return &command.Spec{
-		Name:    "revoke",
-		Summary: "stop trusting a host's key",
-		Args:    "HOST [KEY]",
-		Help: `Objects that the store received earlier still count. If the host was compromised
-before today, set --since. A revoked key cannot be trusted again. If several keys of HOST are
-trusted, name the one to revoke.`,
-		Examples: []string{
-			"steward backup trust revoke m1",
-			`steward backup trust revoke m1 --since "3 days ago"`,
-		},
-		Flags: []*command.Flag{
-			command.String(&o.since, "since", "`TIME` from which the key does not count").DefaultText("now"),
-			replaceListFlag(&o.replaceList),
-		},
-		Uses:    command.Store | command.Asking,
-		Changes: command.ChangesBackups,
-		Run:     o.run,
-	}
-}
-
-func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) error {
-	a, since := s.Arguments, time.Now()
-	var err error
-	if s.Given(&o.since) {
-		if since, err = command.ParseWhen(o.since, since); err != nil {
-			return err
-		}
-	}
-	known, err := openSigners(ctx, s)
-	if err != nil {
-		return err
-	}
-	all := slices.DeleteFunc(known.all, func(k backup.Signer) bool {
-		return k.Claimed || k.Host != a[0] || !k.Revoked.IsZero() || len(a) == 2 && k.Key.String() != a[1]
-	})
-	switch {
-	case len(all) == 0:
-		return fail.New(fail.Wanting, fmt.Errorf("host %q is not trusted", strings.Join(a, " ")),
-			hint.F("{steward backup trust list}"))
-	case len(all) > 1:
-		return fail.Refused(fmt.Errorf("%d keys of host %s are trusted", len(all), a[0]),
-			hint.F("name the one to revoke: {steward backup trust revoke %s %s}", a[0], all[0].Key))
-	}
-	question := fmt.Sprintf("Ignore everything that %s signed since %s?", a[0], term.Time(since))
-	if err := s.Confirm(ctx, question); err != nil {
-		return err
-	}
-	return known.change(ctx, o.replaceList, func(list *trust.AllowedSigners) (string, error) {
-		list.Revoke(all[0].Pin, since)
-		return fmt.Sprintf("%s is revoked: objects that the store received after %s are ignored", a[0],
-			term.Time(since)), nil
-	})
-}
-
-// change stores a new list of allowed signers, signed with the user's operator key. change returns what
-// was done, or "" if the list is unchanged.
-func (s *signers) change(ctx context.Context, replaceList bool,
-	change func(*trust.AllowedSigners) (string, error),
-) error {
-	path := s.Config.Trust.OperatorKeyFile
-	if path == "" {
-		return fail.New(fail.Usage, errors.New("no directory for the operator key: HOME is not set"),
+// operatorKey returns the user's operator key. It creates none on a master, where an intruder would find it.
+func (s *signers) operatorKey() (*trust.Signer, error) {
+	switch pinned := s.pinnedOperator(); {
+	case pinned != nil:
+		return pinned, nil
+	case s.repo.Trust().Ring.IsMaster():
+		return nil, fail.Refused(errors.New("an operator's key does not belong on a master"),
+			"type this on your own machine, with --config and the recovery card")
+	case s.Config.Trust.OperatorKeyFile == "":
+		return nil, fail.New(fail.Usage, errors.New("no directory for the operator key: HOME is not set"),
 			"set trust.operator_key_file in the configuration")
 	}
-	key, err := keyfile.LoadOrCreate(path)
-	if err != nil {
-		return err
+	return keyfile.LoadOrCreate(s.Config.Trust.OperatorKeyFile)
+}
+
+// pinnedOperator returns the user's operator key if the configuration pins it, and otherwise nil.
+func (s *signers) pinnedOperator() *trust.Signer {
+	key, err := keyfile.Load(s.Config.Trust.OperatorKeyFile)
+	if err != nil || !slices.Contains(s.repo.Trust().Ring.Operators(), key.Key()) {
+		return nil
 	}
-	done := "nothing to change"
-	err = s.repo.Signers().Change(ctx, key, replaceList,
-		func(list *trust.AllowedSigners) (bool, error) {
-			what, err := change(list)
-			if what != "" {
-				done = what
-			}
-			return what != "", err
-		})
-	if err != nil {
-		return err
+	return key
+}
+
+// noteUnpinned says how an operator's key becomes known.
+func (s *signers) noteUnpinned(key *trust.Signer) {
+	if s.pinnedOperator() != nil || s.repo.Trust().Ring.IsOwn(key.Key()) {
+		return
 	}
-	s.Note("%s", done)
-	known := func(line string) bool { return strings.HasSuffix(line, key.Key().String()) }
-	if !slices.ContainsFunc(s.Config.Trust.Operators, known) {
-		s.Note("the list is signed with your operator key; keep %s, away from the masters", path)
-		s.Note("other machines accept this list once the section trust of their %s has:", config.DefaultPath)
-		s.Note("  operators: [%q]", trust.Pin{Host: operatorName(), Key: key.Key()})
-		s.Note("then save the recovery card again, since the old one ignores the list")
-	}
-	return nil
+	s.Note("the list is signed with your operator key; keep %s, away from the masters",
+		s.Config.Trust.OperatorKeyFile)
+	s.Note("machines accept this list once the section trust of their %s has:", config.DefaultPath)
+	s.Note("  operators: [%q]", trust.Pin{Host: operatorName(), Key: key.Key()})
+	s.Note("then save the recovery card again, since the old one does not accept the list")
 }
 
 // operatorName returns the name of the user's key.

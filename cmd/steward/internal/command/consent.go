@@ -49,6 +49,9 @@ func (c *Call) adviseAnswers(err error) error {
 		return fail.Hint(err, hint.F("to restore all the same, and repeat the change in etcd afterwards: {%s %s}",
 			c.Again(), AcceptUsersFlag))
 	}
+	if open, isOpen := errors.AsType[*point.RevokedError](err); isOpen && len(c.points) > 0 {
+		return WithLines(fail.Hint(err, "type one of these"), c.answersTo(open, c.points[0].flags))
+	}
 	undated, isUndated := errors.AsType[*cover.UndatedError](err)
 	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return isUndated && p.time.Equal(undated.At) })
 	if i < 0 || c.FlagName(&c.points[i].flags.Revision) == "" {
@@ -65,4 +68,28 @@ func (c *Call) adviseAnswers(err error) error {
 	return WithLines(fail.Hint(err, "type one of these"), slices.Concat(
 		[]hint.Text{hint.Plain("to see the changes between them:"), hint.F("  %s", undated.Changes())},
 		again("before those changes:", undated.Before), again("after them:", undated.After)))
+}
+
+// answersTo returns this command for each point that a revocation leaves to choose.
+func (c *Call) answersTo(open *point.RevokedError, o *PointOptions) (lines []hint.Text) {
+	named := func(at point.Point, more ...string) hint.Text {
+		again, flags := *c, []string{"--to-revision", fmt.Sprint(at.Revision)}
+		if name := c.FlagName(&o.ID); name != "" {
+			flags = append(flags, name, string(at.ID))
+		} else {
+			again.Arguments = []string{string(at.ID)}
+		}
+		return hint.F("  {%s %s %s}", again.Again(&o.ID, &o.Revision, &o.Time, &o.Timeline), flags, more)
+	}
+	if a := open.Without; a != nil {
+		lines = append(lines, hint.F("%s:", a.Label), named(a.Point))
+	}
+	switch a := open.With; {
+	case !open.IsVerified:
+		return append(lines, hint.F("%s:", a.Label), hint.F("  {%s --ignore-unverified}", c.Again()),
+			hint.Plain("to decide for all machines:"), hint.F("  {steward backup trust list}"))
+	case a != nil:
+		return append(lines, hint.F("%s:", a.Label), named(a.Point, "--allow-unsigned", point.RevokedReason))
+	}
+	return lines
 }

@@ -163,5 +163,5 @@ func (c *Call) CommonArgs() []string {
 			words = append(words, "--identity", file)
 		}
 	}
-	return append(words, c.RepeatEach(&c.Flags.Trust, &c.Flags.AllowUnsigned)...)
+	return append(words, c.RepeatEach(&c.Flags.Trust, &c.Flags.AllowUnsigned, &c.Flags.IgnoreUnverified)...)
 }

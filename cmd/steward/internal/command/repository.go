@@ -129,7 +129,7 @@ func (s *Session) TrustPolicy() (*trust.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	policy.AllowUnsigned = s.Flags.AllowUnsigned
+	policy.AllowUnsigned, policy.IgnoreUnverified = s.Flags.AllowUnsigned, s.Flags.IgnoreUnverified
 	for _, pin := range s.Vouched {
 		policy.Ring.AddMore(pin)
 	}

@@ -41,6 +41,7 @@ type Shared struct {
 	Config, Cluster, Etcd, Output string
 	Timeout                       time.Duration
 	Yes, DryRun, OlderUsers       bool
+	IgnoreUnverified              bool
 	SpoolDir, StateDir            string
 
 	Store, S3Endpoint, S3Region, S3CAFile, S3Profile string
@@ -135,6 +136,8 @@ func (s *Shared) keyFlags() []*Flag {
 			"`PIN` of another host whose backups are used, as in \"m1 ed25519:...\"; may be repeated").
 			in(Signatures).carriedTo(Signatures),
 		String(&s.AllowUnsigned, "allow-unsigned", "accept unsigned and untrusted backups, recording the `REASON`").
+			in(Signatures),
+		Bool(&s.IgnoreUnverified, "ignore-unverified", "restore despite revocations that cannot be verified").
 			in(Signatures),
 		List(&s.Recipients, "recipient", "age public `KEY` to encrypt to; may be repeated").
 			Sets("encryption.recipients").orEnv("STEWARD_RECIPIENTS").in(Sealing),

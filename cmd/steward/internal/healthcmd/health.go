@@ -89,7 +89,8 @@ func (o *healthOptions) examineOnce(ctx context.Context, s *command.Session, k *
 
 func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 	k := &checkup.Checkup{
-		Config: s.Config, Machine: s.Machine(), Hint: command.HintFor,
+		StateDir: s.StateDir(),
+		Config:   s.Config, Machine: s.Machine(), Hint: command.HintFor,
 		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.Silent().Repository(ctx) },
 	}
 	var err error

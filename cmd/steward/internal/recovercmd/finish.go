@@ -44,6 +44,9 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 			r.report.noteNewHost(m.name, out.Replaces)
 		}
 	}
+	if err := r.offerRevocations(ctx, on[0]); err != nil {
+		return err
+	}
 	if r.unverified != nil { // the next run checks again
 		on = on[1:]
 	}

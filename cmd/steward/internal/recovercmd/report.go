@@ -42,7 +42,8 @@ type report struct {
 	keptShown bool
 	// restored is [incident.Choice.Restored].
 	restored hint.Text
-	// lostHosts are the machines that NewHosts replace. checked is [local.Outcome.Checked].
+	// lostHosts are the machines that NewHosts replace, until their keys are revoked. checked is
+	// [local.Outcome.Checked].
 	lostHosts []string
 	checked   string
 }
@@ -199,7 +200,7 @@ func (rep *report) printKeep(p *term.Page) {
 }
 
 func (rep *report) printLeft(p *term.Page) {
-	if len(rep.Left) == 0 && len(rep.NewHosts) == 0 && rep.JoinCode == "" {
+	if len(rep.Left) == 0 && len(rep.lostHosts) == 0 && rep.JoinCode == "" {
 		return
 	}
 	p.Line("")
@@ -218,16 +219,15 @@ func (rep *report) printLeft(p *term.Page) {
 			p.Line("%s", line)
 		}
 	}
-	if len(rep.NewHosts) > 0 {
+	if len(rep.lostHosts) > 0 {
 		lost := strings.Join(rep.lostHosts, ", ")
 		if slices.Contains(rep.lostHosts, "") {
 			lost = "each lost master"
 		}
 		p.Line("[ ] The lost machines' signing keys are still trusted. Revoke the old key of")
-		p.Line("    %s. Type this on your own machine, with --config and the card:", lost)
+		p.Line("    %s. The second command asks for the join code:", lost)
 		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
 		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
-		p.Line("    Then put the trust.operators that it prints on every master, or they ignore it.")
 	}
 }
 

@@ -60,7 +60,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	out.hosts = provision.SortHosts(ctx, r, out.Masters)
 	out.Store, out.Cluster = u.Config.Store, r.Cluster()
 	out.Backup, out.Revision = m.ID, m.Database.Revision
-	out.Identity, out.Pinned = identityLeft(u.options.newIdentity, out.Recipients), r.Trust().Decided()
+	out.Identity, out.Pinned = identityLeft(u.StateDir(), out.Recipients), r.Trust().Decided()
 	out.Retention = checkRetention(ctx, u.Config, r)
 	u.unprotected = u.checkHistory(ctx, r)
 	u.proveSecondaries(ctx)

@@ -1,14 +1,12 @@
 package setupcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -21,9 +19,6 @@ import (
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 )
-
-// defaultIdentity is where an identity is created if a person names no recipient.
-const defaultIdentity = "/root/steward-identity.txt"
 
 // checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
 func checkPlugins(m provision.Machine, recipients []string) error {
@@ -75,7 +70,7 @@ func (u *setupRun) chooseRecipients(ctx context.Context) (keys []string, err err
 	err = u.askUntilValid(ctx, term.Ask, "Public keys that can read backups (age1...; empty: create an identity):",
 		func(text string) (err error) {
 			if keys = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(keys) == 0 {
-				keys, err = u.newIdentity(defaultIdentity)
+				keys, err = u.newIdentity(provision.DefaultIdentity)
 			} else {
 				_, err = envelope.ParseRecipients(keys)
 			}
@@ -115,13 +110,10 @@ func (u *setupRun) newIdentity(name string) (keys []string, err error) {
 }
 
 // identityLeft returns the file of a new identity if it is still on this master, and opens new backups.
-func identityLeft(name string, recipients []string) string {
-	name, _ = filepath.Abs(cmp.Or(name, defaultIdentity))
-	text, _ := rootdir.ReadNamed(name, rootdir.MaxPEM)
-	ids, _ := envelope.ParseIdentities(string(text))
-	for _, id := range ids {
-		if slices.Contains(recipients, command.PublicKeyOf(id)) {
-			return name
+func identityLeft(dir string, recipients []string) string {
+	for _, f := range provision.IdentitiesLeft(dir) {
+		if envelope.HoldsRecipient(recipients, f.Identities) {
+			return f.Path
 		}
 	}
 	return ""

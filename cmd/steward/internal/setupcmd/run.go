@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"strings"
 
 	"etcd-steward/backup/repo"
@@ -162,6 +163,11 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	}
 	if err := provision.StopWatcher(ctx); err != nil {
 		return err
+	}
+	if name, _ := filepath.Abs(u.options.newIdentity); u.Given(&u.options.newIdentity) {
+		if err := provision.NoteIdentity(u.StateDir(), name); err != nil {
+			return err
+		}
 	}
 	if err := u.machine.Apply(files); err != nil {
 		return err

@@ -56,6 +56,7 @@ type Source struct {
 
 	session   *command.Session
 	use       Use
+	putsBack  bool
 	flags     *command.PointOptions
 	inventory *inventory.Inventory // nil until the chosen store is listed
 }
@@ -91,7 +92,7 @@ func Choose(ctx context.Context, s *command.Session, q Request) (*Source, error)
 
 // ChooseStore is the first step of Choose, for a command that must check its machine before the next ones.
 func ChooseStore(ctx context.Context, s *command.Session, q Request) (_ *Source, err error) {
-	src := &Source{Point: q.Point, session: s, use: q.Use, flags: q.Flags}
+	src := &Source{Point: q.Point, session: s, use: q.Use, flags: q.Flags, putsBack: q.PutsBack}
 	if len(s.Config.Stores().Spares()) == 0 {
 		return src, nil
 	}
@@ -161,7 +162,10 @@ func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) 
 	if err := src.chooseTimeline(ctx, point.CheckDecided(ctx, src.Repo, src.Point)); err != nil {
 		return err
 	}
-	return src.chooseRevision(ctx)
+	if err := src.chooseRevision(ctx); err != nil {
+		return err
+	}
+	return src.chooseDespiteRevocation(ctx, r)
 }
 
 // locate uses the identities that the command has read into its session.

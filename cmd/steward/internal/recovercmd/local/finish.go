@@ -50,6 +50,8 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{}, j.restart(ctx)
 	case Enroll, NewCode:
 		return j.enrollSuccessor(ctx)
+	case Revoke:
+		return Outcome{}, j.revoke(ctx)
 	case Verify:
 		return j.verify(ctx)
 	case CheckControlPlane:

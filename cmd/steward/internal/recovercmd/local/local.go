@@ -84,7 +84,9 @@ type Step struct {
 	// Leave is a task that follows from the step. The master keeps the task until [HandOver].
 	Leave string `json:"leave,omitempty"`
 	// Replaces tells [Enroll] which host's signing key is lost, unless a node kit names that host.
-	Replaces string `json:"replaces,omitempty"`
+	// [Revoke] needs it too, and whether a present master has the same name.
+	Replaces    string `json:"replaces,omitempty"`
+	IsNameInUse bool   `json:"name_in_use,omitempty"`
 }
 
 // A Manner is how all steps of a run are taken.
@@ -112,6 +114,7 @@ const (
 	Restart    Task = "restart"
 	Enroll     Task = "enroll"
 	NewCode    Task = "new-code"
+	Revoke     Task = "revoke"
 	Verify     Task = "verify"
 	HandOver   Task = "hand-over" // return what is left for the person
 	ForgetMark Task = "forget"
