@@ -100,7 +100,7 @@ func TestChartNames(t *testing.T) {
 	for _, values := range []string{
 		minimalConfig + ", monitoring: {podMonitor: true, rules: true, dashboard: true}",
 		minimalConfig + ", mode: CronJob",
-		"mode: StatefulSet, config: {store: 'az://backups', encryption: {none: true}, " +
+		"mode: StatefulSet, etcd: {auth: true}, config: {store: 'az://backups', encryption: {none: true}, " +
 			"azure: {account: backups, identity: workload, client_id: a1}}",
 	} {
 		want := chart.renderAlone("own", "{"+values+"}")
@@ -125,7 +125,8 @@ func TestChartNames(t *testing.T) {
 func TestChartAsDependency(t *testing.T) {
 	lab.System(t)
 	chart := copyChart(t)
-	const values = "etcd: {mode: StatefulSet, imagePullSecrets: [{name: own}], " + minimalConfig + "}"
+	const values = "etcd: {mode: StatefulSet, etcd: {auth: true}, imagePullSecrets: [{name: own}], " +
+		minimalConfig + "}"
 	for dependency, off := range map[string]string{
 		"alias: etcd, condition: etcd.enabled":             "etcd: {enabled: false}",
 		"alias: etcd, condition: etcd.enabled, tags: [db]": "{tags: {db: false}, " + values + "}",

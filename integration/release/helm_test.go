@@ -119,6 +119,7 @@ func TestChartRefuses(t *testing.T) {
 		"seLinuxOptions.level=s0,podSecurityContext.seLinuxOptions.level=s1": "only one of",
 
 		"etcd.auth=true":      "needs mode StatefulSet",
+		optOut:                "needs mode StatefulSet",
 		"configInSecret=true": "needs mode StatefulSet",
 
 		withMembers + ",configInSecret=true":                    "neither config",

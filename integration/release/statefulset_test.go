@@ -19,15 +19,17 @@ import (
 
 const (
 	plainExample = "systemd/container/statefulset.yaml"
-	withMembers  = "mode=StatefulSet"
-	production   = withMembers + ",etcd.tlsSecret=tls,etcd.peerTLSSecret=peer,etcd.auth=true,withholdIdentity=true"
+	withMembers  = undecided + "," + optOut
+	production   = withPassword + ",etcd.tlsSecret=tls,etcd.peerTLSSecret=peer,withholdIdentity=true"
 )
 
 const exampleHeader = `# Three etcd members that heal themselves, and the stewardd that backs them up (docs/operate/pods.md).
 #
 # It needs the Secret etcd-steward, with steward.yaml and the credentials that the page lists. With notify-urls
-# in that Secret, stewardd sends notifications. etcd has neither TLS nor a password here: for those, use the
-# Helm chart (docs/start/helm.md), or else admit only etcd's clients with a NetworkPolicy.
+# in that Secret, stewardd sends notifications. etcd requires the Secret's etcd-password, and a NetworkPolicy
+# closes its peer port. For TLS, use the Helm chart (docs/start/helm.md).
+#
+# Over an installation without a password, first read docs/reference/upgrading.md.
 #
 # In the sources, this file is rendered from the chart, with systemd/helm/statefulset-values.yaml.
 `
@@ -37,7 +39,7 @@ func TestExampleIsRendered(t *testing.T) {
 	lab.System(t)
 	out, err := exec.CommandContext(t.Context(), lab.Tool(t, "helm"), "template", "etcd",
 		lab.Path("systemd/helm/etcd-steward"), "-f", lab.Path("systemd/helm/statefulset-values.yaml"),
-		"-s", "templates/etcd.yaml", "-s", "templates/stewardd.yaml").Output()
+		"-s", "templates/networkpolicy.yaml", "-s", "templates/etcd.yaml", "-s", "templates/stewardd.yaml").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,10 +1,35 @@
 # Three etcd members that heal themselves, and the stewardd that backs them up (docs/operate/pods.md).
 #
 # It needs the Secret etcd-steward, with steward.yaml and the credentials that the page lists. With notify-urls
-# in that Secret, stewardd sends notifications. etcd has neither TLS nor a password here: for those, use the
-# Helm chart (docs/start/helm.md), or else admit only etcd's clients with a NetworkPolicy.
+# in that Secret, stewardd sends notifications. etcd requires the Secret's etcd-password, and a NetworkPolicy
+# closes its peer port. For TLS, use the Helm chart (docs/start/helm.md).
+#
+# Over an installation without a password, first read docs/reference/upgrading.md.
 #
 # In the sources, this file is rendered from the chart, with systemd/helm/statefulset-values.yaml.
+---
+# etcd's peer port asks for no password.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "etcd-peers"
+  labels:
+    app.kubernetes.io/name: etcd-steward
+    app.kubernetes.io/instance: "etcd"
+spec:
+  podSelector:
+    matchLabels: {app: "etcd"}
+  policyTypes: [Ingress]
+  ingress:
+    # The members, and stewardd, which checks this port.
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchExpressions:
+              - {key: app, operator: In, values: ["etcd","stewardd"]}
+    # All other ports stay open, also a sidecar's. Clients and metrics do not depend on endPort, which some
+    # network plugins lack.
+    - ports: [{port: 2379}, {port: 2381}, {port: 1, endPort: 2378}, {port: 2382, endPort: 65535}]
 ---
 # A drain waits until all other members are ready.
 apiVersion: policy/v1
@@ -108,7 +133,9 @@ spec:
             requests:
               cpu: 100m
               memory: 512Mi
-          volumeMounts: [{name: steward, mountPath: /steward}]
+          volumeMounts:
+            - {name: steward, mountPath: /steward}
+            - {name: password, mountPath: /password}
       containers:
         - name: etcd
           image: gcr.io/etcd-development/etcd:v3.6.16
@@ -145,6 +172,16 @@ spec:
             requests:
               cpu: 100m
               memory: 512Mi
+          # The Service leads to no member before authentication is on, also after a restore. The probe does not
+          # read steward.yaml, in which a mistake must not keep a sound member from getting ready.
+          startupProbe:
+            exec:
+              command: [/steward/steward, member, enable-auth, --config=/dev/null, --user=root,
+                --password-file=/etc/steward/etcd-password, "--endpoints=http://localhost:2379"]
+            periodSeconds: 3
+            timeoutSeconds: 30
+            # A member may wait for any length of time.
+            failureThreshold: 2147483647
           # No liveness probe: it would end a member that waits, or restores.
           readinessProbe:
             httpGet: {port: metrics, path: /readyz}
@@ -171,6 +208,11 @@ spec:
             items: [{key: signing-key, path: signing-key, mode: 0400}]
         # For commands that a person runs here, since stewardd may lack the age identity.
         - {name: cache, emptyDir: {}}
+        # Without this key the pod does not start, since etcd would stay open at the pod's address.
+        - name: password
+          secret:
+            secretName: "etcd-steward"
+            items: [{key: etcd-password, path: etcd-password, mode: 0400}]
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

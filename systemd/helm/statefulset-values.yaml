@@ -3,4 +3,4 @@
 mode: StatefulSet
 configInSecret: true
 daemonName: stewardd
-etcd: {new: true, onePerNode: false}
+etcd: {new: true, auth: true, onePerNode: false}

@@ -1,4 +1,5 @@
 # What the chart of 0.6.0 has rendered as the release shop: the same alone, as a dependency and under an alias.
+# It needed no openToEveryPod.
 - values: >-
     {config: {store: 's3://backups/prod', encryption: {none: true}},
     monitoring: {podMonitor: true, rules: true, dashboard: true}}
@@ -26,7 +27,8 @@
       selector:
         matchLabels: {app.kubernetes.io/instance: shop, app.kubernetes.io/name: etcd-steward}
 - values: >-
-    {mode: StatefulSet, configInSecret: true, daemonName: stewardd, etcd: {onePerNode: false}}
+    {mode: StatefulSet, configInSecret: true, daemonName: stewardd,
+    etcd: {onePerNode: false, openToEveryPod: true}}
   objects:
     Deployment/stewardd:
       selector:

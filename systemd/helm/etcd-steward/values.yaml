@@ -70,10 +70,17 @@ etcd:
   restore: true
   # Another installation's store. If all members and config.store are empty, begin as a copy of its newest point.
   restoreFrom: ""
-  # Turn etcd's authentication on. The Secret's etcd-password is that of the user root.
+  # Choose at least one: auth, tlsSecret with clientCertificates, or openToEveryPod.
+  # Turn etcd's authentication on. The Secret's etcd-password is that of the user root. Without client
+  # certificates, a NetworkPolicy limits the peer port to the release's pods.
   auth: false
   # With tlsSecret, admit only clients that have a certificate from its CA.
   clientCertificates: true
+  # Accept that every pod can read and write all keys. It does not turn the two others off.
+  openToEveryPod: false
+  # Leave the chart's NetworkPolicy out, because yours limits the peer port. Policies add up, so the chart's
+  # would admit every client that yours keeps out.
+  ownNetworkPolicy: false
   # A Secret like tlsSecret for the peer port, whose certificate needs the two names of RELEASE-members. With
   # another CA, no client's certificate opens that port.
   peerTLSSecret: ""

@@ -4,6 +4,9 @@
 {{ include "steward.etcd.scheme" . }}://{{ include "steward.fullname" . }}.{{ .Release.Namespace }}.svc:2379
 {{- end }}
 
+{{/* Takes the name of a flag. */}}
+{{- define "steward.etcd.variable" }}ETCD_{{ upper . | replace "-" "_" }}{{ end }}
+
 {{/* The settings of etcd that the chart decides. */}}
 {{- define "steward.etcd.env" -}}
 {{- $etcd := .Values.etcd }}
@@ -68,7 +71,10 @@
 {{- $kubectl := print "kubectl -n " .Release.Namespace -}}
 etcd is at {{ include "steward.etcd.url" . }}
 {{- if not $etcd.tlsSecret }}, WITHOUT TLS{{ end }}
-{{- if and (not $etcd.auth) (not (and $etcd.tlsSecret $etcd.clientCertificates)) }}. EVERY POD CAN WRITE TO IT{{ end }}.
+{{- if not (include "steward.etcd.credential" .) }}, and open to every pod, as etcd.openToEveryPod allows{{ end }}.
+{{- if include "steward.etcd.hasPolicy" . }}
+The NetworkPolicy {{ $name }}-peers limits the peer port to this release's pods, if your network plugin enforces it.
+{{- end }}
 {{- if and $etcd.auth (not (hasKey $secret "etcd-password")) }}
 NO MEMBER GETS READY until the Secret {{ .Values.secret }} has an etcd-password.
 {{- end }}

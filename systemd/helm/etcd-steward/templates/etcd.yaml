@@ -1,10 +1,12 @@
 {{- $etcd := .Values.etcd }}
 {{- if ne .Values.mode "StatefulSet" }}
-  {{- range list "new" "restoreFrom" "auth" "peerTLSSecret" }}
+  {{- range list "new" "restoreFrom" "auth" "peerTLSSecret" "openToEveryPod" "ownNetworkPolicy" }}
     {{- if get $etcd . }}{{ fail (printf "etcd.%s needs mode StatefulSet" .) }}{{ end }}
   {{- end }}
 {{- else }}
 {{- include "steward.etcd.check" . }}
+{{- include "steward.etcd.checkAccess" . }}
+{{- $hasOnlyPassword := eq (include "steward.etcd.credential" .) "password" }}
 {{- $name := include "steward.fullname" . }}
 {{- $members := printf "{app: %s}" (toYaml $name) -}}
 apiVersion: v1
@@ -84,7 +86,11 @@ spec:
           command: [steward, member, start, --copy-to, /steward]
           {{- include "steward.confined" . | nindent 10 }}
           resources: {{- toYaml $etcd.resources | nindent 12 }}
-          volumeMounts: [{name: steward, mountPath: /steward}]
+          volumeMounts:
+            - {name: steward, mountPath: /steward}
+            {{- if $hasOnlyPassword }}
+            - {name: password, mountPath: /password}
+            {{- end }}
       containers:
         - name: etcd
           image: {{ toYaml $etcd.image }}
@@ -99,7 +105,7 @@ spec:
             {{- $own := include "steward.etcd.env" . }}
             {{- $own | nindent 12 }}
             {{- range $flag, $value := $etcd.settings }}
-              {{- $variable := print "ETCD_" ($flag | upper | replace "-" "_") }}
+              {{- $variable := include "steward.etcd.variable" $flag }}
               {{- if or (contains (printf "name: %s," $variable) $own) (eq $flag "config-file") }}
                 {{- fail (printf "etcd.settings.%s would replace what the chart sets" $flag) }}
               {{- end }}
@@ -148,6 +154,13 @@ spec:
         {{- include "steward.secretVolumes" (list . true) | nindent 8 }}
         # For commands that a person runs here, since stewardd may lack the age identity.
         - {name: cache, emptyDir: {}}
+        {{- if $hasOnlyPassword }}
+        # Without this key the pod does not start, since etcd would stay open at the pod's address.
+        - name: password
+          secret:
+            secretName: {{ quote .Values.secret }}
+            items: [{key: etcd-password, path: etcd-password, mode: 0400}]
+        {{- end }}
         {{- if .Values.volume }}{{ include "steward.storeVolume" . | nindent 8 }}{{ end }}
         {{- if $etcd.peerTLSSecret }}
         - name: peer
