@@ -49,7 +49,8 @@ func newSite(t *testing.T, rng *rand.Rand, content []byte, info dbfile.Info) *si
 	s := &site{
 		t: t, longLog: &longLog{rig: newRig(t)}, code: repotest.NewHost(t, "code"), wrote: map[string]written{},
 		masters: []repotest.Host{repotest.NewHost(t, "m1"), repotest.NewHost(t, "m2")},
-		clock:   time.Now().Add(-time.Hour).Truncate(time.Second), newest: info.Revision, content: content, info: info,
+		clock:   time.Now().Add(-time.Hour).Truncate(time.Second),
+		newest:  info.Revision, content: content, info: info,
 	}
 	all := &roster.Roster{Hosts: []trust.Pin{s.masters[0].Pin(), s.masters[1].Pin()}}
 	s.must(roster.Create(t.Context(), s.repo.Documents(), s.code.Signer, all))
@@ -170,7 +171,8 @@ func eachSite(t *testing.T, n int, property func(s *site, m1 trust.Pin, since ti
 	rng := rand.New(rand.NewPCG(uint64(lab.Seed(t)), 0))
 	for range n {
 		s := newSite(t, rng, content, info)
-		property(s, s.masters[0].Pin(), s.clock.Add(30*time.Second-time.Duration(rng.IntN(len(s.wrote)+1))*time.Minute))
+		back := time.Duration(rng.IntN(len(s.wrote)+1)) * time.Minute
+		property(s, s.masters[0].Pin(), s.clock.Add(30*time.Second-back))
 	}
 }
 
@@ -186,7 +188,8 @@ func TestUnverifiedRevocations(t *testing.T) {
 				pins := s.on(s.masters[1], s.st).Trust().Pins()
 				isReadable := put(s, m1, since)
 				master := s.on(s.masters[1], s.st)
-				if p := master.Trust(); !slices.Equal(p.Pins(), pins) || p.Decided() || len(p.Unverified()) == 0 {
+				p := master.Trust()
+				if !slices.Equal(p.Pins(), pins) || p.Decided() || len(p.Unverified()) == 0 {
 					t.Fatalf("a master has the pins %v, and the findings %v", p.Pins(), p.Unverified())
 				}
 				s.must(master.Signers().Dismiss(t.Context(), s.masters[1].Signer))
@@ -195,10 +198,12 @@ func TestUnverifiedRevocations(t *testing.T) {
 				switch isCovered := !isReadable || s.uses(want, m1, since); {
 				case isCovered != (open != nil):
 					t.Fatalf("question: %v, although the point has excluded data: %v", open, isCovered)
-				case open == nil && got.Revision != s.newest, open != nil && open.With.Point.Revision != s.newest:
+				case open == nil && got.Revision != s.newest,
+					open != nil && open.With.Point.Revision != s.newest:
 					t.Fatalf("want revision %d: %+v, %v", s.newest, got, open)
 				case open != nil && open.Without != nil:
-					if got, again := s.choose(s.laptop(s.st), open.Without.Point); again != nil || s.uses(got, m1, since) {
+					got, again := s.choose(s.laptop(s.st), open.Without.Point)
+					if again != nil || s.uses(got, m1, since) {
 						t.Fatalf("the answer to %q has excluded data: %v", open, again)
 					}
 				}
@@ -242,7 +247,8 @@ func TestVerifiedRevocations(t *testing.T) {
 				}
 				got, _ = s.choose(r, open.Without.Point)
 			}
-			if s.uses(got, m1, since) || open == nil && got.Revision != s.newest || len(r.Trust().Unverified()) > 0 {
+			if s.uses(got, m1, since) || open == nil && got.Revision != s.newest ||
+				len(r.Trust().Unverified()) > 0 {
 				t.Fatalf("revision %d of %d is revoked or older; unverified: %v", got.Revision, s.newest,
 					r.Trust().Unverified())
 			}

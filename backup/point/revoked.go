@@ -126,7 +126,7 @@ func hasRevocation(r *repo.Repo) bool {
 func hasRevokedObjects(ctx context.Context, inv *inventory.Inventory, c *repo.Catalog) bool {
 	backups, err := inv.Read(ctx, c.Backups()...)
 	return err != nil || inv.Omitted > 0 ||
-		slices.ContainsFunc(c.Segments, func(s object.Segment) bool { return isRevoked(inv.Repo.JudgeSegment(s)) }) ||
+		slices.ContainsFunc(judgeSegments(inv.Repo, c.Segments), isRevoked) ||
 		slices.ContainsFunc(backups, func(b inventory.Backup) bool {
 			v, _ := trust.VerdictOf(b.Problem)
 			return isRevoked(v)
@@ -139,7 +139,7 @@ func isRevoked(v trust.Verdict) bool { return v.State == trust.Revoked }
 func checkVerified(ctx context.Context, r *repo.Repo, p Point, o Options, l *Located) error {
 	lenient := repo.Judging(r, r.Trust().WithRevoked())
 	with, _, err := LocateListed(ctx, lenient, p, o)
-	e := &RevokedError{IsVerified: true, Cause: fmt.Sprintf("the data of a revoked host cannot be compared: %v", err)}
+	e := &RevokedError{IsVerified: true, Cause: fmt.Sprintf("a revoked host has stored later data: %v", err)}
 	if err != nil && (l == nil || p.Revision != 0 && p.Revision != object.RevisionMax || l.Snapshot.ID == p.ID) {
 		return nil // nothing older takes its place
 	}

@@ -84,8 +84,7 @@ func (l signersLists) applyRevocations(ctx context.Context, s *storedLists, isRe
 
 func (l signersLists) warning(s *storedLists) string {
 	for _, by := range remembered {
-		if newest := s.newest(by); newest != nil && newest.isRemembered && !slices.ContainsFunc(s.lists,
-			func(d *listDocument) bool { return !d.isRemembered && d.serial == newest.serial && d.by == by }) {
+		if newest := s.newest(by); newest != nil && newest.isRemembered {
 			return fmt.Sprintf("list %d of allowed signers is missing from the store; this machine has seen it and "+
 				"still applies it", newest.serial)
 		}

@@ -92,6 +92,7 @@ func (l signersLists) SignEarlier(ctx context.Context, k trust.Key, until time.T
 
 // digestsOf returns the digests of the segments and documents that count now, and that a restore reads.
 func (l signersLists) digestsOf(ctx context.Context, k trust.Key, until time.Time) (all []byte, _ error) {
+	ring := l.docs.Trust.Ring
 	for info, err := range l.docs.Store.List(ctx, "", "") {
 		if err != nil {
 			return nil, fmt.Errorf("list the repository: %w", err)
@@ -103,7 +104,7 @@ func (l signersLists) digestsOf(ctx context.Context, k trust.Key, until time.Tim
 		if err != nil && !sealed.Unusable(err) {
 			return nil, fmt.Errorf("read %s: %w", info.Key, err)
 		}
-		if signature.Key == k && l.docs.Trust.Ring.Judge(trust.Host, text, signature, until).State == trust.Trusted {
+		if signature.Key == k && ring.Judge(trust.Host, text, signature, until).State == trust.Trusted {
 			digest := trust.DigestOf(text)
 			all = append(all, digest[:]...)
 		}

@@ -76,7 +76,7 @@ type listDocument struct {
 	isRemembered bool
 }
 
-// storedLists are the documents of the store, the newest first, and the remembered lists.
+// storedLists are the remembered lists, and then the documents of the store, the newest first.
 type storedLists struct {
 	lists   []*listDocument
 	serials []int // of all in the store, sorted
@@ -165,10 +165,10 @@ func (l signersLists) open(ctx context.Context, doc []byte) *listDocument {
 	return d
 }
 
-// newest returns an authority's list with the highest serial; nil if it has none.
+// newest returns an authority's list with the highest serial, from the store if it is there; or nil.
 func (s *storedLists) newest(by authority) (newest *listDocument) {
 	for _, d := range s.lists {
-		if d.by == by && d.signers != nil && (newest == nil || d.serial > newest.serial) {
+		if d.by == by && d.signers != nil && (newest == nil || d.serial >= newest.serial) {
 			newest = d
 		}
 	}
@@ -194,7 +194,8 @@ func (s *storedLists) decided() (all decision) {
 		if d.decision == nil || d.by == byAnybody {
 			continue
 		}
-		all.Dismissed, all.Flood = append(all.Dismissed, d.decision.Dismissed...), max(all.Flood, d.decision.Flood)
+		all.Dismissed = append(all.Dismissed, d.decision.Dismissed...)
+		all.Flood = max(all.Flood, d.decision.Flood)
 		if d.by >= byJoinCode {
 			all.Earlier = append(all.Earlier, d.decision.Earlier...)
 		}
@@ -210,7 +211,8 @@ func (d *listDocument) claims() (all []trust.Unverified) {
 	}
 	for _, s := range cmp.Or(d.signers, &trust.AllowedSigners{}).Signers {
 		if !s.Revoked.IsZero() {
-			all = append(all, trust.Unverified{List: key, Pin: trust.Pin{Host: s.Host, Key: s.Key}, Since: s.Revoked})
+			pin := trust.Pin{Host: s.Host, Key: s.Key}
+			all = append(all, trust.Unverified{List: key, Pin: pin, Since: s.Revoked})
 		}
 	}
 	return all
@@ -247,8 +249,7 @@ func (s *storedLists) unverified() (all []trust.Unverified) {
 	verified := s.revocations()
 	for _, d := range s.undecided() {
 		for _, u := range d.claims() {
-			isKnown := func(o trust.Unverified) bool { return !u.IsUnread() && o.Pin == u.Pin && !o.Since.After(u.Since) }
-			if verified.Revokes(u.Pin.Key, u.Since) || slices.ContainsFunc(all, isKnown) {
+			if verified.Revokes(u.Pin.Key, u.Since) || slices.ContainsFunc(all, u.IsPartOf) {
 				continue
 			}
 			if len(all) == unverifiedMax {

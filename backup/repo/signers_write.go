@@ -116,7 +116,8 @@ func (l signersLists) writeDecision(ctx context.Context, s *storedLists, d decis
 	return err
 }
 
-func (l signersLists) write(ctx context.Context, serial, format int, v any, by *trust.Signer) ([]byte, error) {
+func (l signersLists) write(ctx context.Context, serial, format int, v any, by *trust.Signer,
+) ([]byte, error) {
 	key := signersKey(serial)
 	doc, err := sealed.Seal("signers", format, v)
 	if err == nil {

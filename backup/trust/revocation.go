@@ -30,6 +30,11 @@ func (u Unverified) Covers(k Key, stored time.Time) bool {
 	return u.IsUnread() || k == u.Pin.Key && stored.After(u.Since)
 }
 
+// IsPartOf reports whether it says nothing that another one does not.
+func (u Unverified) IsPartOf(o Unverified) bool {
+	return o == u || !o.IsUnread() && !u.IsUnread() && o.Pin.Key == u.Pin.Key && !o.Since.After(u.Since)
+}
+
 func (u Unverified) String() string {
 	if u.IsUnread() {
 		return u.List + " cannot be read, and may revoke any host"
@@ -69,8 +74,8 @@ func (p *Policy) Unverified() (all []Unverified) {
 			if isPinned {
 				u.Pin = pinned.Pin // the list may call the key anything
 			}
-			isKnown := func(o Unverified) bool { return o == u || !u.IsUnread() && o.Pin == u.Pin && o.Since.Equal(u.Since) }
-			if (pinned.Revoked.IsZero() || u.Since.Before(pinned.Revoked)) && !slices.ContainsFunc(all, isKnown) {
+			goesFurther := pinned.Revoked.IsZero() || u.Since.Before(pinned.Revoked)
+			if goesFurther && !slices.ContainsFunc(all, u.IsPartOf) {
 				all = append(all, u)
 			}
 		}

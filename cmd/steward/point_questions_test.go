@@ -95,6 +95,10 @@ func TestQuestionAboutARevocation(t *testing.T) {
 		append(restore, dir+"/verified")...)
 	on("b").shows(`(?s)1\) if that is true: revision 1 .*2\) if that is false: revision 2 .*\] 2\n.*Start etcd`,
 		append(restore, dir+"/unverified")...)
+	if screen := on("b").answers("1", "keys", "apply", "key"); !strings.Contains(screen, "1\nfrom revision 1") {
+		t.Error("the undo does not use the point that was chosen")
+	}
+	on("b").shows(`if that is true: revision 1 `, "keys", "get", "key")
 	const refusal = "nothing was changed\nhint: answer with a number from 1 to 2\n"
 	if !strings.HasSuffix(on("b").answers("3", append(restore, dir+"/none")...), refusal) {
 		t.Errorf("the screen above does not end with %q", refusal)

@@ -309,13 +309,27 @@ var backupCases = []judgeCase{
 		[]finding{{Warning, "record-spooled", "", "revision 5", "start stewardd"}},
 	},
 	{
-		"a key off the roster", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{"m1", "K", true, true} },
+		"a key off the roster", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{Host: "m1", Key: "K", Roster: true} },
 		[]finding{{Warning, "key-untrusted", "", "m1 K", "setup --join"}},
 	},
 	{
-		"a key off the list", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{"m1", "K", false, true} },
+		"a key off the list", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{Host: "m1", Key: "K", List: true} },
 		[]finding{{Warning, "key-untrusted", "", "m1 K", "trust add m1 K"}},
 	},
+	{
+		"a revoked key", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{Host: "m1", Revoked: true} },
+		[]finding{{Warning, "key-untrusted", "", "is revoked", "rename the file"}},
+	},
+	{
+		"unverified revocations", func(in *Input) { in.Backup.Unverified = []string{"one", "two"} },
+		[]finding{{Warning, "revocation-unverified", "", "one; and 1 more", "trust list"}},
+	},
+	{"an identity that setup has just written", func(in *Input) {
+		in.Backup.Rehearsal = Rehearsal{IdentityLeft: "/root/id", IdentityWritten: now.Add(-23 * time.Hour)}
+	}, []finding{{Info, "identity-on-master", "", "/root/id", "rm /root/id"}}},
+	{"an identity that nobody has moved", func(in *Input) {
+		in.Backup.Rehearsal = Rehearsal{IdentityLeft: "/root/id", IdentityWritten: now.Add(-day)}
+	}, []finding{{Warning, "identity-on-master", "", "/root/id", "rm /root/id"}}},
 	{
 		"a roster without pins", func(in *Input) { in.Backup.Unpinned = true },
 		[]finding{{Info, "keys-unpinned", "", "trust.hosts", "setup --pin"}},

@@ -169,7 +169,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("history-unchecked", trait.OfBackups, trait.WarningAlerts),
 	// info for about a day: More than half of at least 10 keys were deleted.
 	row("keys-dropped", trait.OfBackups, trait.Published),
-	// warning: This host signs with a revoked key, or with an unknown one, as after losing its state directory.
+	// warning: This host signs with a revoked or an unknown key, as after losing its state directory.
 	row("key-untrusted", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
 	// warning: A list in the store revokes a host without the join code's signature, or cannot be read.
 	row("revocation-unverified", trait.OfBackups),

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/fail"
 )
 
 // open returns the kits of a repository as a host with a policy sees them.
@@ -243,5 +244,31 @@ func TestJunk(t *testing.T) {
 	}
 	if _, stored := put(t, ks, "m1", "good", repotest.Day.Add(time.Hour), id.Recipient()); stored {
 		t.Error("an unchanged kit was stored again")
+	}
+}
+
+// TestChoose: a restore gets neither an older kit nor a disputed one unasked.
+func TestChoose(t *testing.T) {
+	st, dir := repotest.FileStore(t)
+	m1, to, since := repotest.NewHost(t, "m1"), identity(t).Recipient(), time.Now().Add(-time.Hour)
+	good, _ := put(t, open(t, st, m1.Policy()), "m1", "good", repotest.Day, to)
+	file := filepath.Join(dir, "main", object.KitName{Host: "m1", ID: good.ID, Manifest: true}.Key())
+	if err := os.Chtimes(file, since, since.Add(-time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	put(t, open(t, st, m1.Policy()), "m1", "later", repotest.Day, to)
+	for name, revoke := range map[string]func(*trust.Ring){
+		"verified":   func(r *trust.Ring) { r.Revoke(m1.Signer.Key(), since) },
+		"unverified": func(r *trust.Ring) { r.SetUnverified("", []trust.Unverified{{Pin: m1.Pin(), Since: since}}) },
+	} {
+		p := repotest.NewHost(t, "here").Policy(m1)
+		revoke(p.Ring)
+		_, err := open(t, st, p).Choose(t.Context(), "m1", "")
+		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--id "+string(good.ID)) {
+			t.Errorf("%s: %v; %s", name, err, fail.HintOf(err))
+		}
+		if _, err := open(t, st, p).Choose(t.Context(), "m1", good.ID); err != nil {
+			t.Errorf("%s: the answer: %v", name, err)
+		}
 	}
 }

@@ -77,7 +77,8 @@ func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys handover.Machi
 	if err != nil {
 		return nil, err
 	}
-	if p := site.Repo.Trust(); p != nil { // a person has chosen the point, and a later list must not stop the plan
+	// A person has chosen the point, and no list that anybody could write may stop the plan halfway.
+	if p := site.Repo.Trust(); p != nil {
 		p.AllowUnsigned, p.IgnoreUnverified = cmp.Or(b.AllowUnsigned, p.AllowUnsigned), true
 	}
 	site.Keys, site.Identities = keys, n.sharedIdentities(keys)

@@ -166,7 +166,8 @@ func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	done := "nothing to change"
-	err = known.repo.Signers().Change(ctx, key, o.replaceList, func(list *trust.AllowedSigners) (bool, error) {
+	lists := known.repo.Signers()
+	err = lists.Change(ctx, key, o.replaceList, func(list *trust.AllowedSigners) (bool, error) {
 		changed, err := list.Allow(pin, roles, time.Now())
 		if changed {
 			done = pin.Host + " is trusted"

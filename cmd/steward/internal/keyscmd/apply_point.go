@@ -87,6 +87,7 @@ func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Po
 	if err != nil {
 		return err
 	}
+	at = q.Point
 	l, err := sides.Repo.Locate(ctx, at)
 	if err == nil && r.keepsLastPoint(at, l) {
 		s.Note("keeping the point of the run of %s, which revision %d could undo; --to-revision %[2]d selects that",

@@ -12,7 +12,7 @@ func TestRevokeNamesLostHosts(t *testing.T) {
 	var p term.Page
 	(&report{NewHosts: []string{"n1", "n2"}, lostHosts: []string{"m1", "m2"}}).printLeft(&p)
 	text := p.String()
-	if !strings.Contains(text, "m1, m2") || strings.Contains(text, "n1") || !strings.Contains(text, "own machine") {
+	if !strings.Contains(text, "m1, m2") || strings.Contains(text, "n1") || !strings.Contains(text, "join code") {
 		t.Error(text)
 	}
 }

@@ -37,7 +37,8 @@ func (src *Source) chooseDespiteRevocation(ctx context.Context, r *repo.Repo) er
 			return err
 		}
 		chosen, policy := choices[n-1], r.Trust()
-		src.Point = point.Point{ID: chosen.Point.ID, Revision: chosen.Point.Revision, Without: src.Point.Without}
+		chosen.Point.Without = src.Point.Without
+		src.Point = chosen.Point
 		switch {
 		case chosen == open.Without: // another revocation may apply to that point
 		case open.IsVerified:

@@ -76,9 +76,6 @@ func Choose(ctx context.Context, s *command.Session, q Request) (*Source, error)
 	if err == nil {
 		err = src.ChooseHistory(ctx, r)
 	}
-	if err == nil && q.PutsBack {
-		err = src.passOverSafetyBackups(ctx)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +159,10 @@ func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) 
 	if err := src.chooseTimeline(ctx, point.CheckDecided(ctx, src.Repo, src.Point)); err != nil {
 		return err
 	}
-	if err := src.chooseRevision(ctx); err != nil {
+	if err = src.chooseRevision(ctx); err == nil && src.putsBack {
+		err = src.passOverSafetyBackups(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	return src.chooseDespiteRevocation(ctx, r)
