@@ -22,7 +22,7 @@ func TestSetupLeavesNoFalseTrust(t *testing.T) {
 	wantShell(t, m, 0, "", health+" >/root/screen && ! grep 'identity is still' /root/screen")
 
 	// A second signing key stands in for a successor.
-	old := regexp.MustCompile(`m1 ed25519:\S+=`).FindString(wantShell(t, m, 0, "", "steward config show"))
+	old := regexp.MustCompile(`m1 ed25519:\S+=`).FindString(wantShell(t, m, 0, "", "steward config show 2>&1"))
 	wantShell(t, m, 0, "changed", "mv /var/lib/steward/signing-key /root/first-key; "+
 		code+"steward setup --join --code-file - --yes")
 	const revoke = "steward backup trust revoke --yes --join-code-file - 2>&1 "
