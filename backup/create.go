@@ -49,6 +49,9 @@ type CreateOptions struct {
 	// Differs, if set, is called with a warning if members hold different data. The data of those that do not
 	// speak for the cluster is stored too, and is restored only by its ID.
 	Differs func(warning string)
+	// Uncompared, if set, is called with a warning if no other member could be compared with the snapshot, or
+	// if the result could not be stored.
+	Uncompared func(warning string)
 	// Scheduled says that other masters can take this backup. It is then an error if only such data can be
 	// stored from here.
 	Scheduled bool
@@ -60,6 +63,8 @@ type CreateOptions struct {
 // its manifest is written, which makes it a backup. After an error there is no manifest. A data object that
 // was already uploaded stays, since a writer may lack permission to delete, until prune removes it as
 // unfinished. The spool is always empty afterwards.
+//
+// Unless the members' own hashes compare their data, the snapshot is compared with a second member's.
 //
 // A cluster that does not belong to this repository is refused (fail.Unsafe) before anything is streamed.
 // One that contradicts a history which is still being recorded is refused before anything is stored.
@@ -91,6 +96,11 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 		return nil, err
 	}
 	m, err := o.backUpSides(ctx, past)
+	if errors.Is(err, errNewSides) {
+		if past.survey, err = o.surveyOf(past.survey.view); err == nil {
+			m, err = o.backUpSides(ctx, past)
+		}
+	}
 	variant, ok := errors.AsType[*variantError](err)
 	if ok {
 		return o.setAside(ctx, variant, past)
@@ -127,6 +137,10 @@ func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past
 	if err != nil {
 		return nil, err
 	}
+	skipped, err := o.compareMembers(ctx, s, member, past)
+	if err != nil {
+		return nil, errors.Join(err, wrapNonNil("remove the spool", s.Close()))
+	}
 	var m *manifest.Manifest
 	line, d, err := o.placeSnapshot(ctx, s, member, past)
 	if err == nil {
@@ -134,6 +148,7 @@ func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past
 		err = o.upload(ctx, s, m, early)
 	}
 	if err == nil {
+		o.confirm(ctx, m, member, past, skipped)
 		err = past.lineage.Publish(ctx, m, d.reading)
 	}
 	if closed := s.Close(); err != nil {
@@ -179,6 +194,8 @@ type history struct {
 	survey survey
 	// mustContinue makes a snapshot that contradicts it fail with errOtherHistory.
 	mustContinue bool
+	// compareAll asks for the snapshots of all members, whatever the survey's hashes say.
+	compareAll bool
 }
 
 // prepare surveys the members and reads the history.

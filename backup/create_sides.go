@@ -23,18 +23,21 @@ type survey struct {
 	first snapshot.Member
 }
 
-func (o *CreateOptions) surveyMembers(ctx context.Context) (s survey, err error) {
-	s.view, err = o.Cluster.Look(ctx)
+func (o *CreateOptions) surveyMembers(ctx context.Context) (survey, error) {
+	v, err := o.Cluster.Look(ctx)
 	if err != nil {
-		return s, err
+		return survey{}, err
 	}
 	if o.Cluster.Local {
-		s.view = sides.Whole(ctx, o.Cluster.Access, s.view)
+		v = sides.Whole(ctx, o.Cluster.Access, v)
 	}
-	sides.AddHashes(ctx, o.Cluster.Access, s.view)
-	s.Cluster = sides.Of(s.view)
-	s.first, err = snapshot.Choose(s.view, o.Cluster.Local)
-	return s, err
+	sides.AddQuickHashes(ctx, o.Cluster.Access, v)
+	return o.surveyOf(v)
+}
+
+func (o *CreateOptions) surveyOf(v *probe.View) (survey, error) {
+	first, err := snapshot.Choose(v, o.Cluster.Local)
+	return survey{sides.Of(v), v, first}, err
 }
 
 // memberOf returns the member to back a side up from.
@@ -64,10 +67,14 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 		if s.StateOf(s.first.ID) == sides.Diverged && !o.Adopt {
 			return nil, &variantError{s.first, s.first.Name + " has other data than " + s.namesOf(s.Sides[0])}
 		}
-		if s.IsSplit() {
-			o.warn("%s has other data than %s", s.namesOf(s.Sides[1]), s.namesOf(s.Sides[0]))
+		if m, err = o.backUp(ctx, s.first, past); err == nil && s.IsSplit() {
+			kept := ""
+			if s.IsTied() && s.Sides[0].Has(s.first.ID) { // nothing says that the local member is right
+				kept = "; " + o.keepSide(ctx, s.Sides[1], past)
+			}
+			o.warn("%s has other data than %s%s", s.namesOf(s.Sides[1]), s.namesOf(s.Sides[0]), kept)
 		}
-		return o.backUp(ctx, s.first, past)
+		return m, err
 	}
 	if !s.IsSplit() {
 		return o.backUpEither(ctx, past)
@@ -108,6 +115,7 @@ func (o *CreateOptions) backUpEither(ctx context.Context, past history) (*manife
 	trial.mustContinue = none == nil
 	m, err := o.backUp(ctx, s.first, trial)
 	if errors.Is(err, errOtherHistory) {
+		past.compareAll = true // any member may be the one that continues the backups
 		return o.backUp(ctx, second, past)
 	}
 	return m, err

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"strings"
 	"testing"
 
 	"etcd-steward/backup/store"
@@ -57,9 +56,8 @@ func TestOneMemberOpensNoBreak(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
-	for _, key := range []string{"a", "b", "c"} {
-		must(etcd.Client(t).Put(ctx, key, "the-right-value"+strings.Repeat(".", 1<<20)))
-	}
+	etcd.FillLarge(t)
+	must(etcd.Client(t).Put(ctx, "key", "the-right-value"))
 	o := createOptions(t, must(store.Open(ctx, store.Config{URL: "file://" + t.TempDir()})), etcd)
 	before := must(Create(ctx, o))
 	etcd.Diverge(t, 0, "the-right-value")

@@ -61,7 +61,7 @@ func (o *CreateOptions) storeVariant(ctx context.Context, member snapshot.Member
 	}
 	defer func() { _ = s.Close() }() // the next snapshot cleans the spool
 	m := o.draft(s, member, line, id)
-	m.Source = lineage.AsImport(m.Source)
+	m.Source, m.Confirmation = lineage.AsImport(m.Source), manifest.Unconfirmed
 	err = o.upload(ctx, s, m, nil)
 	if err != nil {
 		return nil, err

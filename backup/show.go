@@ -90,6 +90,7 @@ func describeBackup(ctx context.Context, inv *inventory.Inventory, id object.Sna
 	if err != nil {
 		return nil, damage.Wanting(ctx, err)
 	}
+	m.Confirmation = h.Confirmation(m.ID)
 	d := &Description{
 		Manifest: m, Signed: m.Signed,
 		Data: Stored{Store: r.Store().String(), Key: m.Object.Key, Bytes: m.Object.Size},

@@ -54,3 +54,53 @@ func TestHealthOfLargeCluster(t *testing.T) {
 		t.Errorf("%d hashes computed with --fresh-hash", n)
 	}
 }
+
+// The members never compact, so only a backup can compare them.
+func TestHealthReportsWhatABackupHasCompared(t *testing.T) {
+	lab.SkipShort(t)
+	c := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
+	if _, err := c.Client(t).Put(t.Context(), "key", "the original"); err != nil {
+		t.Fatal(err)
+	}
+	c.FillLarge(t)
+	c.Diverge(t, 0, "the original")
+	dir, store := t.TempDir(), t.TempDir()
+	for _, name := range []string{"HOME", "STATE_DIRECTORY", "CACHE_DIRECTORY"} {
+		t.Setenv(name, dir)
+	}
+	t.Setenv("ETCDCTL_ENDPOINTS", c.Endpoint(0))
+	says := func(command string, want bool, texts ...string) {
+		t.Helper()
+		var out strings.Builder
+		run(append(strings.Fields("steward "+command), "--store", store),
+			strings.NewReader(""), &out, &out)
+		for _, text := range texts {
+			if strings.Contains(strings.Join(strings.Fields(out.String()), " "), text) != want {
+				t.Fatalf("%s: want %v for %q in:\n%s", command, want, text, &out)
+			}
+		}
+	}
+	const create = "backup create --no-encryption"
+	says(create, true, "m0 (revision 52) has other data than m1, m2", ", proven,")
+	says("health -o wide", true, "[divergence]", "their snapshots", "steward backup create",
+		"steward member replace m0")
+	says("backup list", true, "unconfirmed", "proven")
+
+	c.Stop(0)
+	c.WaitHealthy(t, 1, 2)
+	t.Setenv("ETCDCTL_ENDPOINTS", c.Endpoint(1))
+	says(create, true, ", proven,")
+	says("health", true, "[divergence]")
+
+	c.Restart(t, 0)
+	c.Diverge(t, 1, "the original") // whatever the value is, they agree on it now
+	c.Diverge(t, 2, "the original")
+	says("health --fresh-hash", false, "[divergence]")
+	says(create+" --adopt", true, ", proven,")
+	says("health", false, "[divergence]")
+
+	c.Stop(0)
+	c.Stop(2)
+	says(create, true, ", unconfirmed,", "is not compared with another member's")
+	says("backup show newest", true, "unconfirmed, when it was taken")
+}

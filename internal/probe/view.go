@@ -20,6 +20,8 @@ type View struct {
 	// Kept reports that the hashes are those of a compaction. They were computed at HashedAt or before.
 	Kept     bool
 	HashedAt time.Time
+	// Snapshots is how the members' snapshots compare; nil if that is unknown. See [View.SetSnapshots].
+	Snapshots *Comparison
 	// Unkept is a compaction of which a member unexpectedly had no hash, for [Options.Unkept]; or 0.
 	Unkept int64
 	// SilentPeers has why the peer URLs of members without an answer cannot be reached, where that was tried.
@@ -64,8 +66,10 @@ type Answer struct {
 	AuthRefused bool
 	AuthErr     error
 	// Hash is its HashKV at the view's common revision; HashErr is why there is none.
-	Hash         *Hash
-	HashErr      error
+	Hash    *Hash
+	HashErr error
+	// SnapshotHash is its part of [View.Snapshots], or nil.
+	SnapshotHash *Hash
 	Certificates []*x509.Certificate // that it showed at the TLS handshake, leaf first
 	// Clock is its clock minus ours, if it told its time (HTTP Date, to the second).
 	Clock      time.Duration

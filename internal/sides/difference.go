@@ -16,6 +16,7 @@ const (
 	Revisions             // A is at a revision that B's entries cannot explain
 	Entries               // A has applied entries that B, the leader, does not have
 	Leaders               // A and B each have a quorum, under leaders that exclude each other
+	Snapshots             // the snapshots of A and B have different hashes of the same revisions
 )
 
 // A Difference is the evidence that two members do not share their data.
@@ -32,6 +33,8 @@ func (d Difference) Evidence(name func(id uint64) string) string {
 	case Hashes:
 		return fmt.Sprintf("%s has hash %08x at revision %d, %s has %08x", a, d.A.Hash.Sum, d.A.Hash.Revision,
 			b, d.B.Hash.Sum)
+	case Snapshots:
+		return fmt.Sprintf("the snapshots of %s and %s differ at revision %d", a, b, d.A.SnapshotHash.Revision)
 	case Revisions:
 		return fmt.Sprintf("%s at revision %d after entry %d, %s at %d after %d", a, d.A.Revision, d.A.Applied,
 			b, d.B.After.Revision, d.B.Applied)
@@ -48,8 +51,11 @@ func differences(answers []*probe.Answer) (all []Difference) {
 			if i == k {
 				continue
 			}
-			if i < k && hashesDiffer(a, b) {
+			if i < k && hashesDiffer(a.Hash, b.Hash) {
 				all = append(all, Difference{Hashes, a, b, true})
+			}
+			if i < k && hashesDiffer(a.SnapshotHash, b.SnapshotHash) {
+				all = append(all, Difference{Snapshots, a, b, true})
 			}
 			odd, certain := probe.Ahead(a, b)
 			if odd {
@@ -66,11 +72,11 @@ func differences(answers []*probe.Answer) (all []Difference) {
 	return all
 }
 
-func hashesDiffer(a, b *probe.Answer) bool {
-	if a.Hash == nil || b.Hash == nil {
+func hashesDiffer(a, b *probe.Hash) bool {
+	if a == nil || b == nil {
 		return false
 	}
-	_, differ := a.Hash.Compare(*b.Hash)
+	_, differ := a.Compare(*b)
 	return differ
 }
 

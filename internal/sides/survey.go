@@ -2,6 +2,7 @@ package sides
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -19,6 +20,15 @@ const (
 // that members have kept of a compaction. If the survey suggests a difference, it asks as health does. A
 // member without a hash is no error.
 func AddHashes(ctx context.Context, access probe.Access, v *probe.View) {
+	addHashes(ctx, access, v, tinyDatabase)
+}
+
+// AddQuickHashes is AddHashes for a rare occasion. It always asks as health does.
+func AddQuickHashes(ctx context.Context, access probe.Access, v *probe.View) {
+	addHashes(ctx, access, v, math.MaxInt64)
+}
+
+func addHashes(ctx context.Context, access probe.Access, v *probe.View, keptAbove int64) {
 	c := Of(v)
 	o := probe.Options{GivenOnly: true, Hash: true, Harmless: true, HashTimeout: hashWithin}
 	suspect := len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
@@ -26,7 +36,7 @@ func AddHashes(ctx context.Context, access probe.Access, v *probe.View) {
 	for _, a := range c.answers {
 		if a.Quorum { // any other would be waited for again
 			access.Endpoints = append(access.Endpoints, a.Endpoint)
-			o.KeptOnly = o.KeptOnly || !suspect && a.DBInUse > tinyDatabase
+			o.KeptOnly = o.KeptOnly || !suspect && a.DBInUse > keptAbove
 		}
 	}
 	if len(access.Endpoints) < 2 {

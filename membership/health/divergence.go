@@ -49,7 +49,7 @@ func (j *judge) hashes() {
 	}
 	if j.View.Kept {
 		f.Text = "data not compared on all members: a new hash of this database would delay writes"
-		f.Next = hint.F("wait for a compaction, or stall each member in turn for one to two seconds per GB: {steward health --fresh-hash}")
+		f.Next = hint.F("each backup compares two members; to compare all now, stall each in turn for one to two seconds per GB: {steward health --fresh-hash}")
 	}
 	f.Next = login.Or(f.Next) // neither time nor a compaction helps a user who is refused
 	j.add(Info, HashUnknown, 0, f)
@@ -57,7 +57,7 @@ func (j *judge) hashes() {
 
 // differences reports each sign that members do not share their data.
 func (j *judge) differences() {
-	if len(j.sides.Differences) == 0 {
+	if len(j.sides.Differences) == 0 && !j.View.Snapshots.Differs() {
 		return
 	}
 	next := j.diverged(0)
@@ -68,8 +68,8 @@ func (j *judge) differences() {
 		}
 		switch d.Sign {
 		case sides.Hashes:
-			f.Text = "members hold different data at one revision"
-			f.Evidence = j.listHashes(*d.A.Hash)
+			f.Text = differentData
+			f.Evidence = j.listHashes(*d.A.Hash, j.liveHash)
 			if j.View.Kept {
 				f.Next = steps(hint.F("compare the present data: {steward health --fresh-hash}"), next)
 			}
@@ -81,8 +81,25 @@ func (j *judge) differences() {
 			f.Text = "has applied entries that the leader does not have: its data has another history"
 			j.add(Critical, Divergence, d.A.MemberID, f)
 		case sides.Leaders: // the check of the leader reports it
+		case sides.Snapshots: // it also holds while one of the members does not answer
 		}
 	}
+	if c := j.View.Snapshots; c.Differs() {
+		j.add(Critical, Divergence, 0, draft{
+			Text: differentData, Next: next,
+			Evidence: fmt.Sprintf("their snapshots of %s ago, %s", span(j.Now.Sub(c.At)),
+				j.listHashes(probe.Hash{Revision: c.Revision, Compact: c.Compact}, c.Of)),
+		})
+	}
+}
+
+const differentData = "members hold different data at one revision"
+
+func (j *judge) liveHash(id uint64) *probe.Hash {
+	if a := j.View.ByID(id); a != nil && a.ClusterID == j.agreed.ClusterID {
+		return a.Hash
+	}
+	return nil
 }
 
 // diverged returns what to do if members hold different data. No program can tell which history is right:
@@ -110,17 +127,25 @@ func (j *judge) diverged(blamed uint64) hint.Text {
 }
 
 // listHashes names who has which hash of some revisions, the most common one first.
-func (j *judge) listHashes(of probe.Hash) string {
-	sums := map[uint32][]*probe.Answer{}
+func (j *judge) listHashes(of probe.Hash, hashOf func(id uint64) *probe.Hash) string {
+	ids := map[uint64]bool{}
 	for _, a := range j.ours() {
-		if a.Hash != nil && a.Hash.Revision == of.Revision && a.Hash.Compact == of.Compact {
-			sums[a.Hash.Sum] = append(sums[a.Hash.Sum], a)
+		ids[a.MemberID] = true
+	}
+	for _, m := range j.agreed.Members {
+		ids[m.ID] = true
+	}
+	sums := map[uint32][]string{}
+	for id := range ids {
+		if h := hashOf(id); h != nil && h.Revision == of.Revision && h.Compact == of.Compact {
+			sums[h.Sum] = append(sums[h.Sum], j.name(id))
 		}
 	}
 	byCount := func(a, b uint32) int { return cmp.Or(len(sums[b])-len(sums[a]), cmp.Compare(a, b)) }
 	var all []string
 	for _, sum := range slices.SortedFunc(maps.Keys(sums), byCount) {
-		all = append(all, fmt.Sprintf("%s %08x", j.names(sums[sum]), sum))
+		slices.Sort(sums[sum])
+		all = append(all, fmt.Sprintf("%s %08x", strings.Join(sums[sum], ", "), sum))
 	}
 	return fmt.Sprintf("at revision %d, compacted at %d: %s", of.Revision, of.Compact, strings.Join(all, ", "))
 }

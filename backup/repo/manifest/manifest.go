@@ -33,6 +33,25 @@ type Manifest struct {
 	// Signed is who signed a stored manifest, and Signature is for its copies. Both are zero for a new one.
 	Signed    trust.Verdict   `json:"-"`
 	Signature trust.Signature `json:"-"`
+	// Confirmation is set by backup.Create. It is stored in a document of its own.
+	Confirmation Confirmation `json:"-"`
+}
+
+// Confirmation says whether the data of a snapshot is only one member's word.
+type Confirmation int
+
+const (
+	// Proven means that another member agreed, or that the cluster had no other.
+	Proven Confirmation = iota
+	// Unconfirmed means that the others could not be compared, or had other data.
+	Unconfirmed
+)
+
+func (c Confirmation) String() string {
+	if c == Proven {
+		return "proven"
+	}
+	return "unconfirmed"
 }
 
 // Database describes the content of the snapshot.

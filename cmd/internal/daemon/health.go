@@ -30,6 +30,7 @@ func (c *cluster) watch(loop context.Context) {
 		machine:       &host.Machine{Root: "/"}, // each survey examines it
 		here:          address.IsHere,
 		awaitsBackups: c.awaitsBackups,
+		snapshots:     func() *probe.Comparison { return c.state.lastHeld().history.Comparison() },
 		addPods: func(ctx context.Context, in *health.Input) {
 			in.Place = checkup.PlaceOf(c.cfg)
 			checkup.AddPods(ctx, in, c.members, c.state.lastHeld().history)
@@ -95,8 +96,10 @@ type watcher struct {
 	jobs              func(now time.Time) []health.FailingJob // nil if unknown
 	awaitsBackups     func(*probe.View) bool                  // see health.Input; nil means never
 	addPods           func(context.Context, *health.Input)    // nil means that the members run on masters
+	snapshots         func() *probe.Comparison                // what backups have found; may be nil
 
-	compared time.Time // last comparison by this daemon
+	hashed   *probe.View // the last survey in which members were compared
+	compared time.Time   // last comparison by this daemon
 	hashes   probe.HashSchedule
 }
 
@@ -122,6 +125,12 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	}
 	if w.hashes.Observe(v); v.Hashed && !awaitsCompaction(v) {
 		w.compared = time.Now()
+	}
+	if some, _ := compared(v); some {
+		w.hashed = v
+	}
+	if w.snapshots != nil {
+		v.SetSnapshots(w.snapshots().In(v, w.hashed))
 	}
 	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
 	if w.machine != nil {

@@ -42,6 +42,8 @@ type hashing struct {
 	at    time.Time
 	equal bool
 	found []health.Finding // differences: they hold until all data are equal
+	// stored says that it is a backup's comparison. Each survey finds its difference again, while that lasts.
+	stored bool
 }
 
 func newHealthState() *healthState {
@@ -146,7 +148,15 @@ func (h *healthState) trackLearners(agreed probe.Agreement, at time.Time) {
 
 // withHashes adds the findings of earlier comparisons that this survey does not refute.
 func (h *healthState) withHashes(v *probe.View, found []health.Finding) []health.Finding {
-	if v.Hashed {
+	switch s, last := v.Snapshots, h.hashed; {
+	case s.Differs():
+		h.hashed = &hashing{at: s.At, stored: true}
+	case s != nil && (last == nil || last.stored || s.At.After(last.at) && last.equal):
+		h.hashed = &hashing{at: s.At, equal: true, stored: true}
+	case last != nil && last.stored && !last.equal && len(v.Answering()) > 0: // it was another cluster's
+		h.hashed = &hashing{at: last.at, equal: true, stored: true}
+	}
+	if v.Hashed && !v.Snapshots.Differs() {
 		c := &hashing{at: v.At, equal: true, found: ofKind(found, health.Divergence)}
 		c.equal = len(c.found) == 0
 		if v.Kept {

@@ -115,7 +115,8 @@ func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.Snaps
 			c.progress.Add(1)
 			logStage(stage, done, total)
 		},
-		Differs: func(warning string) { log.Error("members hold different data", "detail", warning) },
+		Differs:    func(warning string) { log.Error("members hold different data", "detail", warning) },
+		Uncompared: func(warning string) { log.Warn("members not compared", "detail", warning) },
 		Spool: snapshot.SpoolOptions{
 			Dir: c.spool, Recipients: c.recipients,
 			StallTimeout: time.Duration(c.cfg.Snapshot.StallTimeout),

@@ -128,8 +128,11 @@ func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) 
 	return err
 }
 
-// Imports returns the imported files, oldest first.
+// Imports returns the imported files, oldest first. h may be nil.
 func (h *History) Imports() (all []Import) {
+	if h == nil {
+		return nil
+	}
 	for _, l := range slices.Concat(h.lines, h.imports) {
 		all = append(all, l.files...)
 	}

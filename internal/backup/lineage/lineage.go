@@ -95,6 +95,7 @@ type History struct {
 	imports  []*line
 	restores []restoreNote
 	stray    *strayNote
+	compared comparedNote
 	split    *membersNote         // see noteSplit
 	noted    map[string]time.Time // the notes that exist, and when they were stored
 	// lastAccept is the latest acceptance, even if it decided nothing.

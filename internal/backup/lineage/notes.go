@@ -27,6 +27,7 @@ const (
 	strayKey      = notesPrefix + "stray.json"
 	splitKey      = notesPrefix + "stray.members.json"
 	lastAcceptKey = notesPrefix + "accepted.json"
+	comparedKey   = notesPrefix + "compared.json"
 	restoreSuffix = "." + restoreKind + ".json"
 	noteFormat    = 1
 
@@ -45,6 +46,7 @@ const (
 	restoreKind = "restored"
 
 	rollbackKind = "rolled-back"
+	comparedKind = "compared"
 )
 
 func noteKey(t object.Timeline, kind string) string {
@@ -78,7 +80,7 @@ type restoreNote struct {
 
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
-		filesNote | archiveNote | membersNote | usersNote | lossesNote | rollbackNote |
+		filesNote | archiveNote | membersNote | usersNote | lossesNote | rollbackNote | comparedNote |
 		repo.Successor | audit.Entry
 }
 
@@ -154,6 +156,11 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 	if err != nil {
 		return err
 	}
+	compared, err := getNote[comparedNote](ctx, h, comparedKey, comparedKind)
+	if err != nil {
+		return err
+	}
+	h.compared = *cmp.Or(compared, new(comparedNote))
 	if h.stray != nil && h.stray.At.After(h.now.Add(object.SkewMax)) {
 		h.stray = nil // it would not expire
 	}
@@ -255,7 +262,10 @@ func writtenAt(doc []byte) time.Time {
 	var members membersNote
 	var users usersNote
 	var losses lossesNote
+	var compared comparedNote
 	switch {
+	case sealed.Unseal(comparedKind, noteFormat, doc, &compared) == nil:
+		return compared.At
 	case sealed.Unseal(membersKind, noteFormat, doc, &members) == nil:
 		return members.newest().At
 	case sealed.Unseal(usersKind, noteFormat, doc, &users) == nil && len(users.Changes) > 0:

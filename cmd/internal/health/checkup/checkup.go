@@ -78,6 +78,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 			f.CompareLive(ctx, k.Access, v)
 		}
 	}
+	v.SetSnapshots(history.Comparison().In(v, v))
 	AddPods(context.WithoutCancel(ctx), &in, k.Access, history) // a slow store may have used up the time
 	known, here := own.Cluster(k.Cluster.Name), marks.Daemon{}
 	if known != nil {
@@ -171,6 +172,7 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 		w.hashed, w.hashedAt = in.View, time.Now()
 	} else {
 		probe.CopyHashes(in.View, w.hashed)
+		in.View.SetSnapshots(in.View.Snapshots.In(in.View, w.hashed))
 	}
 	if o.Store {
 		w.backup, w.spares, w.storeAt = in.Backup, in.Copies, time.Now()

@@ -85,6 +85,7 @@ func (e *examination) setColumns(f *checkup.Facts) {
 		return
 	}
 	e.Backup = &Backup{ID: m.ID, Time: b.Newest, Revision: m.Database.Revision, Signed: m.Signed}
+	e.Backup.Confirmation = f.History.Confirmation(m.ID)
 	e.Recorded, e.RecordedRevision = b.Through, object.Revision(b.ThroughRevision)
 	for _, w := range f.Listing.AnyMoment.Windows {
 		if w.Timeline == m.Timeline && !e.Recorded.IsZero() && !w.FromTime.IsZero() {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
@@ -71,6 +72,8 @@ type Backup struct {
 	Time     time.Time         `json:"time"`
 	Revision object.Revision   `json:"revision"`
 	Signed   trust.Verdict     `json:"signed"`
+
+	Confirmation manifest.Confirmation `json:"-"`
 }
 
 // A Finding is a problem of a cluster.

@@ -109,9 +109,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		defer command.NoteHowToRestore(s, m)
 	}
 	err = s.Answer(m, func(p *term.Page) {
-		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
+		p.Line("%s  revision %d, %s, %s stored as %s, %s, in %s", m.ID, m.Database.Revision,
 			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
-			term.Bytes(m.Object.Size), term.Seconds(time.Since(begun).Seconds()))
+			term.Bytes(m.Object.Size), m.Confirmation, term.Seconds(time.Since(begun).Seconds()))
 		if kept.ID != "" {
 			keptLine(p, kept)
 		}

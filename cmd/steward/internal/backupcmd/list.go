@@ -86,7 +86,7 @@ func backupList(ctx context.Context, s *command.Session, last int) error {
 		Archive  *archiveListing  `json:"archive,omitempty"`
 		Kept     []keep.Keep      `json:"kept,omitempty"`
 	}{l, here, j.findings, j.archive, j.kept}, func(p *term.Page) {
-		backupTable(p, l, j.imports, time.Now())
+		backupTable(p, l, j.history, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
 		screen.DrillsLine(p, l.Drills, time.Now())
@@ -123,10 +123,11 @@ func nothingToRestore(l *backup.Listing, archive *archiveListing) error {
 		"nothing to restore from in %s", l.Store)
 }
 
-func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now time.Time) {
+func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.Time) {
 	if len(l.Backups) == 0 {
 		return
 	}
+	imports := h.Imports()
 	when, age := "time", "+>age"
 	if slices.ContainsFunc(l.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }) {
 		when, age = "+time", ">age" // to make room for the stores
@@ -159,9 +160,9 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
+		verified := screen.LastVerified(screen.WithDrills(b, l.Drills), h.Confirmation(b.ID), now)
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
-			keys, b.EtcdVersion, timeline, screen.LastVerified(screen.WithDrills(b, l.Drills), now), b.Signed,
-			locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
+			keys, b.EtcdVersion, timeline, verified, b.Signed, locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }

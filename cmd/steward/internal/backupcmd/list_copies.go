@@ -54,7 +54,7 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 			Archive  *archiveListing  `json:"archive,omitempty"`
 			Kept     []keep.Keep      `json:"kept,omitempty"`
 		}{m, j.findings, j.archive, j.kept}, func(p *term.Page) {
-			mergedPage(p, m, j.imports, time.Now())
+			mergedPage(p, m, j.history, time.Now())
 			screen.DrillsLine(p, m.Drills, time.Now())
 			screen.StandbyLine(p, command.StandbyStatus(s), time.Now())
 			keptTable(p, j.kept)
@@ -81,8 +81,8 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 	return nothingToRestore(&m.Listing, j.archive)
 }
 
-func mergedPage(p *term.Page, m *copies.Merged, imports []lineage.Import, now time.Time) {
-	backupTable(p, &m.Listing, imports, now)
+func mergedPage(p *term.Page, m *copies.Merged, h *lineage.History, now time.Time) {
+	backupTable(p, &m.Listing, h, now)
 	signersLine(p, slices.Values(m.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 	for _, l := range m.Stores {
 		if l.Listing == nil {

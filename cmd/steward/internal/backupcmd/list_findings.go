@@ -19,7 +19,7 @@ import (
 // A judgement is what `backup list` knows of a repository beside its listing.
 type judgement struct {
 	findings []health.Finding
-	imports  []lineage.Import
+	history  *lineage.History // nil if it was not read
 	archive  *archiveListing
 	kept     []keep.Keep
 }
@@ -54,9 +54,7 @@ func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int)
 	} else if s.Config.Path() != "" {
 		k.AddDaemon(&f.Backup, status.Ask(ctx, s.Config.Listen))
 	}
-	if f.History != nil {
-		j.imports = f.History.Imports()
-	}
+	j.history = f.History
 	in := health.Input{Now: time.Now(), Backup: &f.Backup, Place: checkup.PlaceOf(k.Cluster)}
 	j.findings = s.CompleteFindings(health.Judge(in))
 	return l, j, ctx.Err()

@@ -111,7 +111,7 @@ func describe(d *backup.Description, now time.Time) []string {
 	}
 	fields = append(fields, storedObject(d)...)
 	fields = append(fields, "Unreadable", d.Unreadable)
-	fields = append(fields, verification(d.Verified, now)...)
+	fields = append(fields, verification(d.Verified, m.Confirmation, now)...)
 	if f := d.Log; f != nil {
 		verified := "not verified yet"
 		if reach := screen.LogReach(f.Reach, f.To); reach != "" {
@@ -172,12 +172,12 @@ func sourceMember(s manifest.Source) string {
 	return text
 }
 
-func verification(v *marks.Verification, now time.Time) []string {
+func verification(v *marks.Verification, c manifest.Confirmation, now time.Time) []string {
 	if v == nil {
-		return []string{"Verified", "proven, when it was taken"}
+		return []string{"Verified", c.String() + ", when it was taken"}
 	}
 	fields := []string{
-		"Verified", fmt.Sprintf("%s, at %s by %s", screen.LastVerified(v, now), term.Time(v.At), v.Host),
+		"Verified", fmt.Sprintf("%s, at %s by %s", screen.LastVerified(v, c, now), term.Time(v.At), v.Host),
 		"Problem", v.Problem,
 	}
 	if v.RestoreSeconds > 0 {

@@ -52,7 +52,8 @@ func (s *Session) BackupNow(ctx context.Context, say func(format string, a ...an
 	if err != nil {
 		return "", err
 	}
-	say("backup %s: revision %d, %s, proven", m.ID, m.Database.Revision, term.Bytes(m.Database.Size))
+	say("backup %s: revision %d, %s, %s", m.ID, m.Database.Revision, term.Bytes(m.Database.Size),
+		m.Confirmation)
 	return fmt.Sprint(m.ID), nil
 }
 
@@ -103,6 +104,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		noteV2Keys(ctx, s.Call, o.Cluster.Access, m.Endpoint)
 	}
 	o.Differs = func(warning string) { s.Alert("%s; see `%s`", warning, hint.F("{steward health}")) }
+	o.Uncompared = func(warning string) { s.Warn("%s", warning) }
 	o.Began = func(t object.Timeline, why string) {
 		s.Warn("timeline %s begins with this backup: %s; see `%s`", t, why,
 			hint.F("{steward backup list}"))
@@ -130,5 +132,10 @@ func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, erro
 	if errors.Is(err, inventory.ErrNone) {
 		return nil, Wanting(hint.F("take a backup now: {steward backup create}"), "no backup in %s", r.Store())
 	}
-	return newest.Manifest, cmp.Or(err, newest.Problem)
+	if err = cmp.Or(err, newest.Problem); err != nil {
+		return newest.Manifest, err
+	}
+	h, err := inv.WholeHistory(ctx)
+	newest.Manifest.Confirmation = h.Confirmation(newest.Manifest.ID)
+	return newest.Manifest, err
 }

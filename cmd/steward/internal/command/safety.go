@@ -33,7 +33,8 @@ func (s *Session) SafetyBackup(ctx context.Context) (*manifest.Manifest, error) 
 		return nil, err
 	}
 	s.safety = m
-	s.Note("backup %s: revision %d, %s, proven", m.ID, m.Database.Revision, term.Bytes(m.Database.Size))
+	s.Note("backup %s: revision %d, %s, %s", m.ID, m.Database.Revision, term.Bytes(m.Database.Size),
+		m.Confirmation)
 	if s.NoStore() {
 		s.Note("the backup is in %s, and is not encrypted unless you have named a recipient", s.Config.Store)
 	}
@@ -124,7 +125,7 @@ func (s *Session) storeRepair(ctx context.Context, r Repair) (_ object.SnapshotI
 	if int64(m.Database.Revision) < now { // a follower can lag
 		return "", fmt.Errorf("backup %s lacks revision %d", m.ID, now)
 	}
-	s.Note("backup %s has the repair: revision %d, proven", m.ID, m.Database.Revision)
+	s.Note("backup %s has the repair: revision %d, %s", m.ID, m.Database.Revision, m.Confirmation)
 	return m.ID, nil
 }
 

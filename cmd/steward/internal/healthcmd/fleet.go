@@ -125,7 +125,7 @@ func fleetCells(r overview.Row, now time.Time) []any {
 	recorded, window, drill, size := "-", "-", "-", "-"
 	if b := r.Backup; b != nil {
 		backup, revision, signed = term.Age(now.Sub(b.Time)), fmt.Sprint(b.Revision), b.Signed.String()
-		verified = screen.LastVerified(r.Verified, now)
+		verified = screen.LastVerified(r.Verified, b.Confirmation, now)
 	}
 	if !r.Recorded.IsZero() {
 		recorded = term.Age(now.Sub(r.Recorded))

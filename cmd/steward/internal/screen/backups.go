@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
@@ -16,11 +17,11 @@ import (
 // ShownByDefault is how many rows a list has without --last or --all: as many as a person reads.
 const ShownByDefault = 50
 
-// LastVerified returns the level and the age of the last verification. Without one, a backup is proven.
-func LastVerified(v *marks.Verification, now time.Time) string {
+// LastVerified returns the level and the age of the last verification. Without one, it returns c.
+func LastVerified(v *marks.Verification, c manifest.Confirmation, now time.Time) string {
 	switch {
 	case v == nil:
-		return "proven"
+		return c.String()
 	case v.OK:
 		return fmt.Sprintf("%s, %s ago", v.Level, term.Age(now.Sub(v.At)))
 	}

@@ -88,7 +88,7 @@ func (u *setupRun) printVerdict(p *term.Page) {
 }
 
 func (r setupResult) backupField() []string {
-	return []string{"Backup", fmt.Sprintf("%s, revision %d, proven", r.Backup, r.Revision)}
+	return []string{"Backup", fmt.Sprintf("%s, revision %d, %s", r.Backup, r.Revision, r.confirmation)}
 }
 
 // printProtection says what is protected now, and what is not yet.

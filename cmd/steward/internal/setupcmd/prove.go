@@ -59,7 +59,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	_, _ = r.Signers().Apply(ctx)                     // a new roster says whose reports count
 	out.hosts = provision.SortHosts(ctx, r, out.Masters)
 	out.Store, out.Cluster = u.Config.Store, r.Cluster()
-	out.Backup, out.Revision = m.ID, m.Database.Revision
+	out.Backup, out.Revision, out.confirmation = m.ID, m.Database.Revision, m.Confirmation
 	out.Identity, out.Pinned = identityLeft(u.options.newIdentity, out.Recipients), r.Trust().Decided()
 	out.Retention = checkRetention(ctx, u.Config, r)
 	u.unprotected = u.checkHistory(ctx, r)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/provision"
@@ -63,6 +64,8 @@ type setupResult struct {
 	Secondaries []secondaryResult `json:"secondaries,omitempty"`
 	// LeftOut are those that get no backups from it.
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
+
+	confirmation manifest.Confirmation // of Backup
 
 	hosts provision.Hosts // Masters, sorted
 	// leavesOut says that the card names files which no backup has.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/internal/provision"
@@ -157,6 +158,8 @@ type secondaryResult struct {
 	Revision object.Revision   `json:"revision,omitempty"`
 	// Problem is why its backups are not proven.
 	Problem string `json:"problem,omitempty"`
+
+	confirmation manifest.Confirmation // of Backup
 }
 
 type leftOutEtcd struct {
@@ -193,7 +196,7 @@ func (u *setupRun) proveSecondary(ctx context.Context, cl *config.Cluster, out *
 	if err != nil {
 		return err
 	}
-	out.Backup, out.Revision = m.ID, m.Database.Revision
+	out.Backup, out.Revision, out.confirmation = m.ID, m.Database.Revision, m.Confirmation
 	if !u.result.Changed || u.Config.Encryption.None {
 		return nil
 	}
@@ -211,7 +214,7 @@ func (s secondaryResult) print(p *term.Page) {
 		return
 	}
 	p.Line("%s is backed up too, as cluster %s", s.Etcd, s.Cluster)
-	p.Fields("Backup", fmt.Sprintf("%s, revision %d, proven", s.Backup, s.Revision))
+	p.Fields("Backup", fmt.Sprintf("%s, revision %d, %s", s.Backup, s.Revision, s.confirmation))
 }
 
 func (r setupResult) unprovenSecondary() error {

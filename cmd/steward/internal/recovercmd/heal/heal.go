@@ -25,7 +25,7 @@ type options struct {
 
 // Command returns `steward member heal`. run executes the commands that it is made of.
 func Command(run local.Runner) *command.Spec {
-	o := &options{here: local.Machine{Run: run}}
+	o := &options{here: local.Machine{Run: run, Unattended: true}}
 	return &command.Spec{
 		Name: "heal", Summary: "rejoin this master's member if it has lost its data, as configured",
 		Help: `steward-heal.service runs this, and stewardd reports the result. It does nothing unless the

@@ -34,6 +34,8 @@ type Machine struct {
 	Relayed bool
 	// Known are further client URLs of the members.
 	Known []string
+	// Unattended is set if no person decides. A difference that only the store reports then does not count.
+	Unattended bool
 	// Changed is set once a step was taken.
 	Changed bool
 }

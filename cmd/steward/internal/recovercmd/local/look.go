@@ -52,6 +52,7 @@ func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Mas
 			return err
 		}
 		l := &look{Session: s, quiet: s.Silent(), machine: s.Machine(), known: slices.Clone(m.Known)}
+		l.unattended = m.Unattended
 		err = l.gather(ctx)
 		facts = l.facts
 		return err
@@ -79,7 +80,8 @@ type look struct {
 	// blind is why no member can be asked; nil if they can.
 	blind error
 	// known are the client URLs that the disk and the store have of other members.
-	known []string
+	known      []string
+	unattended bool
 }
 
 func (l *look) gather(ctx context.Context) (err error) {
@@ -99,6 +101,9 @@ func (l *look) gather(ctx context.Context) (err error) {
 	in, err := l.examine(ctx)
 	if err != nil {
 		return err
+	}
+	if l.unattended {
+		in.View.SetSnapshots(nil)
 	}
 	l.facts = incident.Observe(in, l.CompleteFindings(health.Judge(in)))
 	f := &l.facts
