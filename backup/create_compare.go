@@ -58,12 +58,14 @@ func (s survey) witnesses(m snapshot.Member, last *probe.Comparison) (all []snap
 		isApart := func(side sides.Side) bool { return side.Has(a.MemberID) && !side.Has(m.ID) }
 		if a.Quorum && !a.Learner && !slices.ContainsFunc(s.Sides, isApart) {
 			all = append(all, snapshot.Member{
-				Endpoint: a.Endpoint, ID: a.MemberID, Name: s.view.Agreed().NameOf(a.MemberID), ClusterID: m.ClusterID,
+				Endpoint: a.Endpoint, ID: a.MemberID, ClusterID: m.ClusterID,
+				Name: s.view.Agreed().NameOf(a.MemberID),
 			})
 		}
 	}
 	// The subtraction wraps around, so the order begins after the previous one.
-	slices.SortFunc(all, func(a, b snapshot.Member) int { return cmp.Compare(a.ID-previous-1, b.ID-previous-1) })
+	slices.SortFunc(all,
+		func(a, b snapshot.Member) int { return cmp.Compare(a.ID-previous-1, b.ID-previous-1) })
 	return all
 }
 

@@ -36,11 +36,7 @@ func newTrio(t *testing.T, options lab.EtcdOptions) *trio {
 	t.Helper()
 	options.Members, options.UnsafeNoFsync = 3, true
 	c := &trio{Cluster: lab.StartEtcd(t, options), t: t}
-	// So many changes surround the value that no stored sample has it.
-	cli := c.Client(t)
-	for i := range 900 {
-		must(cli.Put(t.Context(), fmt.Sprint("key", i), map[int]string{300: "the-right-value"}[i]))
-	}
+	must(c.Client(t).Put(t.Context(), "key", "the-right-value"))
 	c.newStore()
 	return c
 }
@@ -50,12 +46,13 @@ func (c *trio) newStore() {
 	c.CreateOptions = createOptions(c.t, st, c.Cluster)
 	c.Differs = func(warning string) { c.warnings = append(c.warnings, warning) }
 	c.CreateOptions.Cluster.DialOptions = []grpc.DialOption{grpc.WithChainStreamInterceptor(
-		func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer,
-			opts ...grpc.CallOption,
+		func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+			next grpc.Streamer, opts ...grpc.CallOption,
 		) (grpc.ClientStream, error) {
 			if method == pb.Maintenance_Snapshot_FullMethodName {
 				port := conn.Target()[strings.LastIndex(conn.Target(), ":"):]
-				i := slices.IndexFunc(c.Endpoints(), func(e string) bool { return strings.HasSuffix(e, port) })
+				i := slices.IndexFunc(c.Endpoints(),
+					func(e string) bool { return strings.HasSuffix(e, port) })
 				if c.streams = append(c.streams, c.Members[i].Name); c.before != nil {
 					c.before(ctx, i)
 				}
@@ -119,9 +116,13 @@ func TestStoredHistoryOutweighsLargeMajority(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, lab.EtcdOptions{})
 	c.FillLarge(t)
+	c.expect("all agree", manifest.Proven, 2, 0)
 	must(c.Client(t).Put(t.Context(), "last", "the-newest-value"))
-	before := c.expect("all agree", manifest.Proven, 2, 0)
 	c.Diverge(t, 0, "the-newest-value")
+	before := c.expect("all continue the backups, and one differs", manifest.Proven, 0, 1)
+	if before.Database.HashKV != c.HashKV(t, 2, 0).Hash {
+		t.Fatalf("the backup is of %s", before.Source.MemberName)
+	}
 	c.Diverge(t, 1, "the-newest-value")
 	m := c.expect("most differ", manifest.Unconfirmed, 0, 1)
 	if m.Timeline != before.Timeline || m.Database.HashKV != before.Database.HashKV {

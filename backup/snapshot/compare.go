@@ -16,8 +16,8 @@ const slowestLink = 4 << 20
 
 // CompareOptions choose the members that a snapshot is compared with.
 type CompareOptions struct {
-	// Others are asked in this order, one at a time. The first that agrees ends the comparison, unless another
-	// has differed or All is set.
+	// Others are asked in this order, one at a time. The first that agrees ends the comparison, unless
+	// another has differed or All is set.
 	Others []Member
 	All    bool
 	// Spool has the directory, the stall timeout and the callbacks.

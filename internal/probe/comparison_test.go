@@ -8,7 +8,8 @@ import (
 func TestADifferenceLastsUntilItIsMended(t *testing.T) {
 	at := time.Unix(1e9, 0)
 	found := &Comparison{
-		Cluster: HexID(7), At: at, Revision: 50, Sums: map[string]uint32{HexID(1): 9, HexID(2): 5, HexID(3): 5},
+		Cluster: HexID(7), At: at, Revision: 50,
+		Sums: map[string]uint32{HexID(1): 9, HexID(2): 5, HexID(3): 5},
 	}
 	all := []uint64{1, 2, 3}
 	for name, c := range map[string]struct {

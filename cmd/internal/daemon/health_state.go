@@ -151,10 +151,10 @@ func (h *healthState) withHashes(v *probe.View, found []health.Finding) []health
 	switch s, last := v.Snapshots, h.hashed; {
 	case s.Differs():
 		h.hashed = &hashing{at: s.At, stored: true}
-	case s != nil && (last == nil || last.stored || s.At.After(last.at) && last.equal):
+	case s != nil && len(s.Sums) > 1 && (last == nil || last.stored || s.At.After(last.at) && last.equal):
 		h.hashed = &hashing{at: s.At, equal: true, stored: true}
-	case last != nil && last.stored && !last.equal && len(v.Answering()) > 0: // it was another cluster's
-		h.hashed = &hashing{at: last.at, equal: true, stored: true}
+	case last != nil && last.stored && len(v.Answering()) > 0: // its members have left
+		h.hashed = nil
 	}
 	if v.Hashed && !v.Snapshots.Differs() {
 		c := &hashing{at: v.At, equal: true, found: ofKind(found, health.Divergence)}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/verify"
 )
@@ -16,7 +17,7 @@ func TestOneScale(t *testing.T) {
 		"deep, 0s ago":  {ID: "drilled", Verified: &marks.Verification{Level: marks.LevelBytes, OK: true, At: now}},
 		"FAILED 0s ago": {ID: "drilled", Verified: &marks.Verification{At: now}},
 	} {
-		if got := LastVerified(WithDrills(b, drills), now); got != want {
+		if got := LastVerified(WithDrills(b, drills), manifest.Proven, now); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
