@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -89,6 +91,14 @@ func TestLargeMemberIsOutvoted(t *testing.T) {
 	c.Diverge(t, 0, "the-right-value")
 	right := c.HashKV(t, 2, 0).Hash
 	computed := c.ComputedHashes(t)
+	var spooled int64
+	c.before = func(context.Context, int) {
+		for _, fd := range must(filepath.Glob("/proc/self/fd/*")) {
+			if name, _ := os.Readlink(fd); strings.HasPrefix(name, c.Spool.Dir) {
+				spooled = max(spooled, must(os.Stat(fd)).Size())
+			}
+		}
+	}
 	for _, when := range []string{"in an empty store", "again"} {
 		m := c.expect(when, manifest.Proven, 0, 1)
 		if m.Database.HashKV != right || !c.history().Comparison().Differs() {
@@ -101,6 +111,9 @@ func TestLargeMemberIsOutvoted(t *testing.T) {
 	}
 	if n := c.ComputedHashes(t) - computed; n != 0 {
 		t.Errorf("members have stalled for %d hashes", n)
+	}
+	if spooled == 0 || spooled > 5<<20 {
+		t.Errorf("the largest spool file has %d bytes; a copy of the database would have 50 MiB", spooled)
 	}
 
 	c.Stop(2)
