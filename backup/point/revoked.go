@@ -139,8 +139,9 @@ func isRevoked(v trust.Verdict) bool { return v.State == trust.Revoked }
 func checkVerified(ctx context.Context, r *repo.Repo, p Point, o Options, l *Located) error {
 	lenient := repo.Judging(r, r.Trust().WithRevoked())
 	with, _, err := LocateListed(ctx, lenient, p, o)
-	e := &RevokedError{IsVerified: true, Cause: fmt.Sprintf("a revoked host has stored later data: %v", err)}
-	if err != nil && (l == nil || p.Revision != 0 && p.Revision != object.RevisionMax || l.Snapshot.ID == p.ID) {
+	e := &RevokedError{IsVerified: true, Cause: fmt.Sprintf("a revoked host's data cannot be used: %v", err)}
+	isExact := p.Revision != object.RevisionMax && !p.isNewest() && p.Time.IsZero()
+	if err != nil && (l == nil || isExact) {
 		return nil // nothing older takes its place
 	}
 	if err == nil {
