@@ -83,24 +83,29 @@ func CheckRevoked(ctx context.Context, r *repo.Repo, p Point, o Options) error {
 	if err != nil {
 		return err
 	}
-	l, c, _ := LocateListed(ctx, inv.Repo, p, o)
-	return checkRevoked(ctx, inv, p, o, l, c)
+	_, _, err = locateUnrevoked(ctx, inv, p, o)
+	if _, isOpen := errors.AsType[*RevokedError](err); isOpen {
+		return err
+	}
+	return nil
 }
 
-// checkRevoked takes the result of LocateListed, which is nil after an error.
-func checkRevoked(ctx context.Context, inv *inventory.Inventory, p Point, o Options, l *Located,
-	c *repo.Catalog,
-) error {
-	o.Catalog = nil
-	if hasRevocation(inv.Repo) && (l == nil || hasRevokedObjects(ctx, inv, c)) {
-		if err := checkVerified(ctx, inv.Repo, p, o, l); err != nil {
-			return err
-		}
+// locateUnrevoked is LocateListed with the refusal.
+func locateUnrevoked(ctx context.Context, inv *inventory.Inventory, p Point, o Options,
+) (*Located, *repo.Catalog, error) {
+	l, c, err := LocateListed(ctx, inv.Repo, p, o)
+	isAbsent := fail.ExitCode(err) == fail.Unsafe || errors.Is(err, ErrNone) // damage is reported as it is
+	if hasRevocation(inv.Repo) && (isAbsent || err == nil && hasRevokedObjects(ctx, inv, c)) {
+		err = cmp.Or(checkVerified(ctx, inv.Repo, p, o, l), err)
 	}
-	if l == nil {
-		return nil
+	if err == nil {
+		err = checkUnverified(ctx, inv.Repo, o, l)
 	}
-	all := inv.Repo.Trust().Unverified()
+	return l, c, err
+}
+
+func checkUnverified(ctx context.Context, r *repo.Repo, o Options, l *Located) error {
+	all := r.Trust().Unverified()
 	// A list that can be read has a second point to offer.
 	slices.SortStableFunc(all, func(a, b trust.Unverified) int { return b.Since.Compare(a.Since) })
 	i := slices.IndexFunc(all, l.isCoveredBy)
@@ -111,7 +116,7 @@ func checkRevoked(ctx context.Context, inv *inventory.Inventory, p Point, o Opti
 	if all[i].IsUnread() {
 		e.With.Label = "if it revokes none"
 	} else {
-		strict := repo.Judging(inv.Repo, inv.Repo.Trust().WithUnverified())
+		strict := repo.Judging(r, r.Trust().WithUnverified())
 		e.Without = choiceOf("if that is true", nearestTo(ctx, strict, l, o))
 	}
 	return e.refusal()

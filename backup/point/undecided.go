@@ -1,8 +1,8 @@
 package point
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -49,9 +49,9 @@ func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *r
 	if err != nil {
 		return nil, nil, err
 	}
-	l, c, err := LocateListed(ctx, inv.Repo, p, o)
-	if !inv.Unattended {
-		err = cmp.Or(checkRevoked(ctx, inv, p, o, l, c), err)
+	l, c, err := locateUnrevoked(ctx, inv, p, o)
+	if _, isOpen := errors.AsType[*RevokedError](err); isOpen && inv.Unattended && l != nil {
+		err = nil
 	}
 	if err == nil {
 		err = l.AskForUsers(ctx, o.Users)

@@ -145,6 +145,17 @@ func (b *besieged) restore(code int, dir string, flags ...string) string {
 	}, flags...)...)
 }
 
+// restoreUnrevoked answers the question about the revoked host's later backup with the point before it.
+func (b *besieged) restoreUnrevoked(dir string) string {
+	b.t.Helper()
+	refusal := b.restore(4, dir)
+	answer := regexp.MustCompile(`without those data:\n.* (--to-revision \d+ --id \w+)`).FindStringSubmatch(refusal)
+	if answer == nil {
+		b.t.Fatal("the restore offers no point without the revoked data")
+	}
+	return refusal + b.restore(0, dir, strings.Fields(answer[1])...)
+}
+
 // masterRevoked revokes m3's key. Everything must work again, whatever m3 stores after that.
 func (b *besieged) masterRevoked() {
 	b.t.Helper()
@@ -161,7 +172,7 @@ func (b *besieged) masterRevoked() {
 	b.recorded("/third")
 	b.awaitKey("/third")
 	b.forge(newID(0), b.trusted()[0].Timeline, 50)
-	b.says(b.restore(0, "/opt/revoked"), "m3 after its key was revoked", "Signed by:    m1")
+	b.says(b.restoreUnrevoked("/opt/revoked"), "m3 signed after its key was revoked", "Signed by:    m1")
 	b.says(b.types(b.desk, "credentials", 0, "backup", "list", "--all"), "revoked")
 	lab.Eventually(b.t, time.Minute, "health has no warnings", func() error {
 		return b.master.Run(b.t.Context(), stewardArgs("health")...).Err()
@@ -209,7 +220,7 @@ func (b *besieged) bucketTaken() {
 				t.Errorf("not recovered: %q", d)
 			}
 		}
-		b.says(b.restore(0, "/opt/undone"), "backup "+string(newest.ID))
+		b.says(b.restoreUnrevoked("/opt/undone"), "backup "+string(newest.ID))
 	})
 }
 
