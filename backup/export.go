@@ -202,6 +202,7 @@ func addTrailer(ctx context.Context, f *os.File) error {
 // deliver gives the checked file its name, or streams it.
 func (o *ExportOptions) deliver(ctx context.Context, s *scratch.Dir, size int64) error {
 	if o.Stream != nil {
+		s.Unlink() // the reader may stall, and no signal ends a write
 		n, err := io.Copy(o.Stream, newFileReader(ctx, s.File, size, nil))
 		if err != nil {
 			return fmt.Errorf("write the export after %d bytes: %w", n, err)

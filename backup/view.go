@@ -68,10 +68,11 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 		return nil, err
 	}
 	defer s.Remove(&err) // the open file remains usable
+	path := s.Unlink()
 	if err := o.fetchSnapshot(ctx, m, s.File); err != nil {
 		return nil, wantingSnapshot(ctx, err, "(--id)")
 	}
-	f, err := dbfile.Open(s.File.Name())
+	f, err := dbfile.Open(path)
 	if err != nil {
 		return nil, wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "(--id)")
 	}

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/restore/datadir"
 )
 
@@ -54,7 +55,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 		return res, err
 	}
 	o.beforeStep("place")
-	if err := pl.finishMoves(); err != nil {
+	if err := plaintext.Publish(pl.finishMoves); err != nil {
 		return res, err
 	}
 	o.beforeStep("record")

@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -29,8 +30,9 @@ type place struct {
 	// directory, the only file of a write-ahead log.
 	inside bool
 
-	around *rootdir.Dir // holds the working directory, and gets the result
-	dir    *rootdir.Dir // the working directory
+	around  *rootdir.Dir // holds the working directory, and gets the result
+	dir     *rootdir.Dir // the working directory
+	release func() error // removes it
 }
 
 // newPlace decides where the restore with the given ID builds path, under a name in the working directory.
@@ -114,14 +116,14 @@ func (p *place) makeWorkDir() error {
 	if err != nil {
 		return err
 	}
-	p.dir = s.dir
+	p.dir, p.release = s.dir, plaintext.Own(s.erase)
 	return s.markOwn()
 }
 
 // removeWorkDir removes the working directory and releases the lock.
 func (p *place) removeWorkDir() (err error) {
 	if p.dir != nil {
-		err = (&scratch{name: p.scratchName(p.id), id: p.id, dir: p.dir, around: p.around}).remove()
+		err = errors.Join(p.release(), p.dir.Close())
 		p.dir = nil
 	}
 	return errors.Join(err, p.close())

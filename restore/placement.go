@@ -172,7 +172,7 @@ func (pl *placement) removeLeftovers() error {
 	}
 	// the data directory's come last: they have the journals
 	for _, s := range slices.Concat(old.wal, old.data) {
-		err = errors.Join(err, s.remove())
+		err = errors.Join(err, s.erase(), s.dir.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("clean up after an interrupted restore: %w", err)

@@ -66,19 +66,13 @@ func (s *scratch) markOwn() error {
 	return os.WriteFile(s.dir.Join(markInfix+s.id), nil, 0o600)
 }
 
-// remove removes the working directory and releases the lock. Another user may have exchanged the directory
-// of that name, so the content is removed through the open one, and under the name only an empty directory.
-func (s *scratch) remove() error {
-	err := s.dir.Empty(markInfix + s.id) // without its mark, the next restore would not remove the rest
-	if err == nil {
-		if err = unix.Rmdir(s.around.Join(s.name)); errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+// erase removes the working directory, its mark last: without that, the next restore would not remove the
+// rest.
+func (s *scratch) erase() error {
+	if err := s.dir.RemoveFrom(s.around, markInfix+s.id); err != nil {
+		return fmt.Errorf("remove %s: %w", s.fullName(), err)
 	}
-	if err != nil {
-		err = fmt.Errorf("remove %s: %w", s.fullName(), err)
-	}
-	return errors.Join(err, s.dir.Close())
+	return nil
 }
 
 // findLeftovers opens the working directories of interrupted restores to the same place. It refuses if one of

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -79,14 +80,7 @@ func (r *run) tempFile() (*os.File, error) {
 	if err := rootdir.MkdirAll(r.Scratch, 0o700); err != nil {
 		return nil, fmt.Errorf("create the spool directory: %w", err)
 	}
-	f, err := os.CreateTemp(r.Scratch, "rekey-")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	return plaintext.Unnamed(r.Scratch)
 }
 
 // putData stores the data object of a manifest under the same name, and returns its new description and the

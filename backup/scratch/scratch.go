@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/space"
 )
@@ -23,9 +25,9 @@ const scratchPattern = "steward-scratch-*"
 type Dir struct {
 	File *os.File // the database
 
-	around *rootdir.Dir
-	name   string
-	dir    *rootdir.Dir // open for its lock
+	around  *rootdir.Dir
+	dir     *rootdir.Dir // open for its lock
+	release func() error
 }
 
 // New creates a working directory in dir if space bytes are free, and removes those of killed processes.
@@ -66,8 +68,8 @@ func lockedScratch(around *rootdir.Dir) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a scratch directory: %w", err)
 	}
-	s := &Dir{around: around, name: filepath.Base(path)}
-	s.dir, err = around.OpenPrivate(s.name)
+	s := &Dir{around: around}
+	s.dir, err = around.OpenPrivate(filepath.Base(path))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -85,6 +87,7 @@ func lockedScratch(around *rootdir.Dir) (*Dir, error) {
 		return nil, errors.Join(fmt.Errorf("create a scratch file: %w", err), s.dir.Explain(err),
 			s.dir.Close())
 	}
+	s.release = plaintext.Own(func() error { return s.dir.RemoveFrom(around, "") })
 	return s, nil
 }
 
@@ -100,8 +103,7 @@ func sweepScratch(around *rootdir.Dir) {
 			continue
 		}
 		if unix.Flock(int(dir.File().Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			_ = dir.Empty("")
-			_ = unix.Rmdir(path)
+			_ = dir.RemoveFrom(around, "")
 		}
 		_ = dir.Close()
 	}
@@ -119,12 +121,18 @@ func (s *Dir) Beside(name string) string {
 	return filepath.Join(s.dir.Name(), name)
 }
 
+// Unlink removes the directory now, so that not even a kill leaves the database behind. File stays open until
+// Remove. Only this process can open it again, by the returned path.
+func (s *Dir) Unlink() (path string) {
+	_ = s.release() // Remove tries again
+	return platform.PathOf(s.File)
+}
+
 // Remove removes the directory, and replaces internal paths in the error.
 func (s *Dir) Remove(err *error) {
 	*err = s.around.Explain(s.dir.Explain(*err))
 	_ = s.File.Close() // or closed already
-	_ = s.dir.Empty("")
-	_ = unix.Rmdir(s.around.Join(s.name))
+	_ = s.release()
 	_ = s.dir.Close()
 	_ = s.around.Close()
 }

@@ -41,20 +41,24 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 		return err
 	}
 	defer s.Remove(&err)
+	path := s.File.Name()
+	if o.Boot == nil { // which needs a directory
+		path = s.Unlink()
+	}
 	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage(stage, m.Object.Size),
 		true); err != nil {
 		return err
 	}
 	v.Level = marks.LevelDatabase
-	if err := checkDatabase(ctx, m, s.File.Name()); err != nil {
+	if err := checkDatabase(ctx, m, path); err != nil {
 		return err
 	}
-	o.checkJoin(ctx, m, s.File.Name(), v)
-	if err := matchKits(ctx, o.kits, m, s.File.Name()); err != nil || o.Boot == nil {
+	o.checkJoin(ctx, m, path, v)
+	if err := matchKits(ctx, o.kits, m, path); err != nil || o.Boot == nil {
 		return err
 	}
 	v.Level = marks.LevelDeep
-	if v.RestoreSeconds, err = o.Boot(ctx, s.File.Name(), m); err != nil {
+	if v.RestoreSeconds, err = o.Boot(ctx, path, m); err != nil {
 		err = fmt.Errorf("boot backup %s: %w", m.ID, err)
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EMFILE) &&
 			!errors.Is(err, syscall.ENOMEM) {

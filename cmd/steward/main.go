@@ -8,10 +8,12 @@ import (
 	"os"
 
 	"etcd-steward/cmd/steward/internal/app"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
 )
 
 func main() {
 	// net/http logs to the screen if a port for gRPC alone greets it before it has asked for the metrics.
 	log.SetOutput(io.Discard)
-	os.Exit(int(app.Run(app.Defaults(), os.Args[1:])))
+	plaintext.Main(func() fail.Code { return app.Run(app.Defaults(), os.Args[1:]) })
 }

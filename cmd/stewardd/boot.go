@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/internal/restore/drill"
+	"etcd-steward/internal/platform"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )
@@ -36,6 +38,10 @@ func bootElsewhere(ctx context.Context, file string, m *manifest.Manifest) (floa
 	}
 	cmd := exec.CommandContext(ctx, self, bootName, "--revision", fmt.Sprint(m.Database.Revision), file)
 	cmd.Env = bootEnvironment()
+	// It must neither write after the daemon's exit, nor die of a terminal's SIGHUP, which only reloads.
+	cmd.SysProcAttr = platform.Child(0)
+	runtime.LockOSThread() // Pdeathsig is sent when the thread ends
+	defer runtime.UnlockOSThread()
 	cmd.WaitDelay = 10 * time.Second
 	answer, complaint := &tail{}, &tail{}
 	cmd.Stdout, cmd.Stderr = answer, complaint

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -19,6 +18,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/version"
 )
 
@@ -29,7 +29,7 @@ const (
 	memoryLimit = 100 << 20
 )
 
-func main() { os.Exit(int(execute(os.Args, os.Stdout, os.Stderr))) }
+func main() { plaintext.Main(func() fail.Code { return execute(os.Args, os.Stdout, os.Stderr) }) }
 
 // execute returns the exit code.
 func execute(args []string, stdout, stderr io.Writer) fail.Code {
@@ -40,7 +40,9 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 	a := app(stdout, stderr)
 	err := checkArguments(a, args[1:])
 	if err == nil {
-		err = a.RunContext(context.Background(), args)
+		ctx, stop := plaintext.Watch() // the daemon handles the interrupts
+		defer stop()
+		err = a.RunContext(ctx, args)
 	}
 	if err == nil {
 		return fail.OK

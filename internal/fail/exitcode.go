@@ -10,12 +10,13 @@ type Code int
 
 // The exit codes are API: they are documented in the man page and never renumbered.
 const (
-	OK          Code = 0   // done and verified
-	Failed      Code = 1   // tried and failed; nothing is lost
-	Usage       Code = 2   // wrong usage: flags, arguments, config
-	Wanting     Code = 3   // checked, and something is wrong
-	Unsafe      Code = 4   // refused as unsafe
-	Interrupted Code = 130 // by SIGINT or SIGTERM
+	OK           Code = 0   // done and verified
+	Failed       Code = 1   // tried and failed; nothing is lost
+	Usage        Code = 2   // wrong usage: flags, arguments, config
+	Wanting      Code = 3   // checked, and something is wrong
+	Unsafe       Code = 4   // refused as unsafe
+	Interrupted  Code = 130 // by SIGINT, SIGTERM or SIGHUP
+	OutputClosed Code = 141 // what a shell shows for SIGPIPE
 )
 
 // ExitCode returns the process's exit code after err: that of the outermost [*Error], [Interrupted] for a

@@ -179,6 +179,19 @@ func (d *Dir) Empty(last string) error {
 	return err
 }
 
+// RemoveFrom is Empty, and then removes the directory from its parent, unless it is gone. Another user may
+// have exchanged the directory of that name, so under the name only an empty one is removed.
+func (d *Dir) RemoveFrom(parent *Dir, last string) error {
+	err := d.Empty(last)
+	if err == nil {
+		err = syscall.Rmdir(parent.Join(filepath.Base(d.name)))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // Close closes the directory. The paths are invalid then.
 func (d *Dir) Close() error { return d.f.Close() }
 

@@ -18,6 +18,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/plaintext"
 )
 
 // Served describes the data that a booted etcd serves: Keys and HashKV at the requested revision, and the
@@ -43,7 +44,8 @@ func Boot(ctx context.Context, dbPath, scratch string, at revision.Revision) (s 
 	if err != nil {
 		return s, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	release := plaintext.OwnPath(dir)
+	defer func() { err = errors.Join(err, release()) }()
 	st, err := os.Stat(dbPath)
 	if err != nil {
 		return s, err

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/plaintext"
 )
 
 // directories returns the data directory, and that of the log if it is outside of it.
@@ -86,7 +87,7 @@ func handOver(dir, name string, uid, gid int) error {
 	}); err != nil {
 		return err
 	}
-	if err := os.Rename(dir, name); err != nil {
+	if err := plaintext.Publish(func() error { return os.Rename(dir, name) }); err != nil {
 		return err
 	}
 	return atomicfile.SyncDir(filepath.Dir(name))

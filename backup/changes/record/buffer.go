@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"slices"
+
+	"etcd-steward/internal/plaintext"
 )
 
 // buffer holds the open segment's records: in memory, or in an unlinked file if one transaction is too large.
@@ -40,7 +42,7 @@ func (b *buffer) Write(p []byte) (int, error) {
 
 func (b *buffer) spill() error {
 	if b.file == nil {
-		f, err := createUnlinked(b.dir)
+		f, err := plaintext.Unnamed(b.dir)
 		if err != nil {
 			return err
 		}

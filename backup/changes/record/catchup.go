@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/wire"
+	"etcd-steward/internal/plaintext"
 )
 
 // catchUp reads missing revisions in rounds, until a single watch can take over. Each round goes through the
@@ -142,7 +142,7 @@ func (c *catchUp) noteUnavailable(how method, err error, whole bool) {
 
 // readStaggered records the revisions up to `to` from staggered watches.
 func (c *catchUp) readStaggered(ctx context.Context, o watch.Options, to object.Revision) error {
-	spool, err := createUnlinked(c.r.o.SpoolDir)
+	spool, err := plaintext.Unnamed(c.r.o.SpoolDir)
 	if err != nil {
 		return &unavailableError{fmt.Errorf("%w: %w", watch.ErrSpool, err)}
 	}
@@ -190,16 +190,4 @@ func (c *catchUp) afterBatch(ctx context.Context, from object.Revision, leased b
 		c.r.update(func(s *Status) { s.State = Recording })
 	}
 	return context.Cause(ctx)
-}
-
-// createUnlinked creates a file without a name, which vanishes with the process.
-func createUnlinked(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, tempPrefix)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }

@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/platform"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/term"
 )
 
@@ -74,7 +74,7 @@ func (l *lastVersions) put(kv revision.KeyValue) (err error) {
 
 func (l *lastVersions) write(value []byte) (offset int64, err error) {
 	if l.file == nil {
-		if l.file, err = platform.CreateNameless(l.dir); err != nil {
+		if l.file, err = plaintext.Unnamed(l.dir); err != nil {
 			return 0, err
 		}
 	}

@@ -4,7 +4,6 @@ package app
 import (
 	"context"
 	"os"
-	"os/signal"
 	"slices"
 	"syscall"
 
@@ -24,6 +23,7 @@ import (
 	"etcd-steward/cmd/steward/internal/tlscmd"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
 )
 
 // Options are what a test can replace.
@@ -43,10 +43,8 @@ func Defaults() Options {
 
 // Run executes a command line, without the program's name, and returns the exit code.
 func Run(o Options, args []string) fail.Code {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := plaintext.Watch(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	// The first signal requests an orderly end. The second one kills.
-	defer context.AfterFunc(ctx, stop)()
 	return Tree(o).Run(ctx, args...)
 }
 

@@ -181,6 +181,7 @@ func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, erro
 	c.noteUnshown() // nobody decides without them
 	c.Bars.Close(true)
 	answers, restore := make(chan answer, 1), term.SaveModes(c.Stdin)
+	wasTerminal := term.IsTerminal(c.Stdin)
 	// A read from a terminal cannot be interrupted: after Ctrl-C this goroutine ends with the process.
 	go func() {
 		value, err := read()
@@ -192,6 +193,9 @@ func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, erro
 		_, _ = fmt.Fprintln(c.Stderr) // ends the line of the question
 		return *new(T), ctx.Err()
 	case a := <-answers:
+		if wasTerminal && !term.IsTerminal(c.Stdin) { // its end of input must not choose a default
+			return *new(T), fmt.Errorf("the terminal was closed: %w", context.Canceled)
+		}
 		if a.err != nil {
 			a.err = fmt.Errorf("read the answer: %w", a.err)
 		}

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/plaintext"
 )
 
 const program = "steward"
@@ -113,6 +114,9 @@ func (t *Tree) Run(ctx context.Context, args ...string) fail.Code {
 	}
 	if err == nil {
 		return fail.OK
+	}
+	if plaintext.LostReader(ctx, err) {
+		return fail.OutputClosed // which deserves no message
 	}
 	return explain(t.env.Stderr, err, ctx.Err() != nil)
 }

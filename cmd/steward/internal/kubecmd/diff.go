@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"slices"
 
 	"etcd-steward/backup/scratch"
@@ -108,9 +107,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 		return err
 	}
 	defer spool.Remove(&err)
-	if err := os.Remove(spool.File.Name()); err != nil { // it must not survive `| head`
-		return err
-	}
+	spool.Unlink()
 	w := bufio.NewWriter(spool.File)
 	c.Each = objectWriter(s.Call, w, o.summary)
 	if err := d.Compare(ctx, c); err != nil {

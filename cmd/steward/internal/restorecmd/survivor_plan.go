@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"filippo.io/age"
@@ -22,6 +22,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
@@ -82,8 +83,10 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options, lacksP
 		return err
 	}
 	s.machine = s.Machine()
+	release := s.ownSnapshot(o.To)
+	defer release()
 	if s.Config.Store == "" {
-		opened, err := s.restoreAlone(ctx, o)
+		opened, err := s.restoreAlone(ctx, o, release)
 		if !opened {
 			err = errors.Join(err, resume())
 		}
@@ -93,6 +96,7 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options, lacksP
 	if err == nil {
 		s.fresh.cluster.Single, err = s.choosePoint(ctx, r, h)
 	}
+	release()
 	if err != nil {
 		return errors.Join(err, resume())
 	}
@@ -107,17 +111,26 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options, lacksP
 	return errors.Join(err, resume())
 }
 
+// ownSnapshot returns what removes the survivor's snapshot, unless the person has named that file. The data
+// that it is made of stay.
+func (s survivors) ownSnapshot(file string) (release func()) {
+	if s.Given(&s.to) {
+		return func() {}
+	}
+	remove := plaintext.OwnPath(file)
+	return sync.OnceFunc(func() {
+		if remove() != nil {
+			s.Warn("cannot remove %s, which has secrets in plain text", file)
+		}
+	})
+}
+
 // restoreAlone makes the survivor a cluster of one member, without a store.
-func (s survivors) restoreAlone(ctx context.Context, o survivor.Options) (opened bool, err error) {
+func (s survivors) restoreAlone(ctx context.Context, o survivor.Options, release func()) (bool, error) {
 	return s.fresh.restoreLocally(ctx, s.Session, func() (snapshotFile, error) {
 		r, _, err := s.makeSnapshot(ctx, o)
 		if err != nil {
 			return snapshotFile{}, err
-		}
-		release := func() {
-			if !s.Given(&s.to) && os.Remove(r.File) != nil {
-				s.Warn("cannot remove %s, which has secrets in plain text", r.File)
-			}
 		}
 		return snapshotFile{planner.File{Name: r.Best().Path, Origin: "the survivor"}, r.File, release},
 			s.Preview(func(p *term.Page) { r.Print(p); p.Line("") })
@@ -282,16 +295,10 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 		}
 		m, err := command.ImportFile(ctx, s.Session, backup.ImportOptions{File: r.File, Survivor: true})
 		if err != nil {
-			s.Note("the snapshot is kept; to store it: %s",
-				hint.F("{steward backup create --from-file %s %s}", r.File, s.StoreArgs()))
 			return false, err
 		}
 		s.fresh.point.Chosen, s.fresh.cluster.OfSurvivor = &point.Point{ID: m.ID}, true
 		s.Note("stored as backup %s", m.ID)
 	}
-	if s.Given(&s.to) {
-		return single, nil
-	}
-	s.Note("removing the snapshot file, which has secrets in plain text")
-	return single, os.Remove(r.File)
+	return single, nil
 }

@@ -72,8 +72,8 @@ func Take(ctx context.Context, r *kube.Reader, dir string) (_ *Inventory, err er
 	if err != nil {
 		return nil, err
 	}
-	defer s.Remove(&err) // the open file remains usable
 	file, err := os.OpenFile(s.File.Name(), os.O_RDWR, 0)
+	s.Remove(&err) // the open file remains usable
 	if err != nil {
 		return nil, fmt.Errorf("index the backup: %w", err)
 	}

@@ -1,0 +1,72 @@
+// Package plaintext owns the temporary files that hold etcd's data unencrypted. Such a file has no name, or
+// its removal is registered here, so that every exit which a program can catch removes it.
+package plaintext
+
+import (
+	"errors"
+	"os"
+	"sync"
+)
+
+// Unnamed creates a private file that vanishes with the process. It is empty while it has a name. O_TMPFILE
+// would not work on NFS or macOS.
+func Unnamed(dir string) (*os.File, error) {
+	f, err := os.CreateTemp(dir, ".steward-unnamed-")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+var (
+	// exiting is locked for good by removeAll. So no work gets past its release, to report or to publish
+	// what it has made of files that were taken from it.
+	exiting sync.RWMutex
+	// owned has a pointer to each registered function.
+	owned sync.Map
+)
+
+// Own registers the removal of something that needs a name, before any data is written to it. remove must
+// accept that it is gone. release calls remove and ends the registration.
+func Own(remove func() error) (release func() error) {
+	exiting.RLock()
+	defer exiting.RUnlock()
+	owned.Store(&remove, nil)
+	return func() error {
+		exiting.RLock()
+		defer exiting.RUnlock()
+		defer owned.Delete(&remove)
+		return remove()
+	}
+}
+
+// OwnPath is Own for a file or a tree whose parent no other user can change.
+func OwnPath(path string) (release func() error) {
+	return Own(func() error { return os.RemoveAll(path) })
+}
+
+// Publish runs the renames that take a result out of an owned directory. An exit waits for them, since it
+// would otherwise go on to empty the result. rename must not call this package.
+func Publish(rename func() error) error {
+	exiting.RLock()
+	defer exiting.RUnlock()
+	return rename()
+}
+
+// removeTries allows for work that still creates files while their directory is emptied.
+const removeTries = 20
+
+// removeAll must be followed by the end of the process.
+func removeAll() {
+	exiting.Lock()
+	for remove := range owned.Range {
+		for range removeTries {
+			if (*remove.(*func() error))() == nil {
+				break
+			}
+		}
+	}
+}
