@@ -13,7 +13,7 @@ import (
 var ErrNoSpace = errors.New("not enough space")
 
 // roomHint is for a full disk.
-var roomHint = hint.F("free some space: old data directories end with .bak-TIME, unused new ones with .new-TIME; or restore to another disk: {steward restore data-dir --data-dir DIR}")
+var roomHint = hint.F("free some space: {steward health} lists old data; or restore to another disk: {steward restore data-dir --data-dir DIR}")
 
 const (
 	// logNeed is what etcd allocates for a write-ahead log: two files of 64 MB, of which one stays.

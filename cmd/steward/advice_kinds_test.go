@@ -71,6 +71,7 @@ var untypedAdvice = map[health.Kind]string{
 	"version-old":         "advises no command of steward",
 	"slow-fsync":          "takes a slow disk",
 	"slow-commit":         "takes a slow disk",
+	health.SetAside:       "advises no command of steward",
 	"clock":               "takes a second clock",
 }
 

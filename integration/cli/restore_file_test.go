@@ -127,6 +127,41 @@ func TestRestoreFile(t *testing.T) {
 		"steward restore plan --dry-run"+stored)
 }
 
+// TestRestoreFileEncrypted wants every kept snapshot encrypted, and no secret for a resume or a rollback.
+func TestRestoreFileEncrypted(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	m := machines.Start(t, machines.Options{Count: 1}).Machines[0]
+	m.InstallDebianEtcd(t)
+	m.InstallSteward(t)
+	m.Install(t, machines.TestsOf(t, "cmd/steward"), "/usr/local/bin/"+mortalName)
+	m.Script(t, "cd /root; etcdctl put key good; etcdctl snapshot save s.db; steward identity new id.txt")
+	const (
+		file  = " --yes --from-file /root/s.db "
+		named = "--recipient $(grep -o 'age1.*' /root/id.txt)"
+		get   = "etcdctl get key --print-value-only"
+	)
+	interrupted := func(flags string) {
+		wantShell(t, m, 0, "killed at", "etcdctl put key bad; "+deathVariable+"='"+announced+",prints rebuild-m1' "+
+			mortalName+" restore plan"+file+flags+" || :")
+	}
+	interrupted(named)
+	wantShell(t, m, 0, "restores/1\\s+can go after", "steward health")
+	wantShell(t, m, 0, "rolled.back", "steward restore rollback --yes")
+	wantShell(t, m, 0, "^bad", get)
+	for _, flags := range []string{named, "--identity /root/id.txt"} {
+		interrupted(flags)
+		wantShell(t, m, 0, "the cluster is restored", "steward restore run --yes")
+		wantShell(t, m, 0, "^good", get)
+	}
+	wantShell(t, m, 0, "steward health", "etcdctl put key bad; steward recover"+file+named)
+	wantShell(t, m, 0, "^good", get)
+	wantShell(t, m, 0, `^(\S+\.age\n){7}$`,
+		"find "+defaultState+" -name '*.zst*' -o -name one-time-identity -o -name keys")
+	wantShell(t, m, 0, "good", "steward keys get key --identity /root/id.txt --store "+defaultState+"/restores/4")
+	wantShell(t, m, 0, `default\.bak-\S+\s+can go after`, "steward health")
+}
+
 // TestJourneyLostQuorum returns to three members without a store. One lost member still has its old data.
 func TestJourneyLostQuorum(t *testing.T) {
 	lab.Soak(t)

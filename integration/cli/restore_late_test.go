@@ -94,7 +94,7 @@ func (f mishaps) lateMaster() {
 	f.run(0, f.m1, "restore", "run", "--without", "etcd3", "--yes")
 	f.end(first)
 	f.end(second)
-	f.printed(first, `(?s)On etcd3, when it is back.*rm -r /var/lib/etcd\.bak-`)
+	f.printed(first, `(?s)On etcd3, when it is back.*remove the old data`)
 	f.m3.Systemctl(f.t, "start", "--no-block", "etcd") // with its old data
 	f.says(f.run(2, f.m3, "restore", "run", "--code-file", "/root/code", "--yes"), "--identity FILE")
 	f.m3.WriteFile(f.t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")

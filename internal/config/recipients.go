@@ -141,3 +141,8 @@ func plainServer(server string) string {
 	u.Host = strings.TrimSuffix(u.Host, map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
 	return u.String()
 }
+
+// IsUnchosen reports that neither recipients nor plain text were chosen.
+func (e Encryption) IsUnchosen() bool {
+	return !e.None && len(e.Recipients) == 0 && e.RecipientsFile == ""
+}

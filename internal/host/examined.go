@@ -3,6 +3,7 @@ package host
 import (
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
+	"time"
 )
 
 // Examined has what a checkup has found on the machine itself.
@@ -17,7 +18,30 @@ type Examined struct {
 	Faults    []Fault
 	// ControlPlane is a program of Kubernetes that fails although etcd works; nil if none is known to.
 	ControlPlane *Fault
+	Kept         []Kept
+	// MayHavePlan reports a sign of an unfinished plan, other than in the configured store.
+	MayHavePlan bool
 }
+
+// Kept is something that steward has set aside on this machine.
+type Kept struct {
+	Sort  KeptSort
+	Path  string
+	Since time.Time
+}
+
+// A KeptSort says what was set aside.
+type KeptSort int
+
+// The sorts.
+const (
+	OldData      KeptSort = iota // a renamed data directory
+	UnusedData                   // built by a plan, and not in place
+	Leftover                     // a working directory
+	OldSnapshot                  // taken or imported without a store
+	OldFile                      // settings, certificates or a program
+	HeldManifest                 // of a static pod that must not start
+)
 
 // A Fault is why this machine's etcd does not work, or works badly.
 type Fault struct {

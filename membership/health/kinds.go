@@ -22,6 +22,7 @@ const (
 	AlarmNoSpace   Kind = "alarm-nospace"
 	NoLeader       Kind = "no-leader"
 	HashUnknown    Kind = "hash-unknown"
+	SetAside       Kind = "set-aside"
 
 	HistoryBreak  Kind = "history-break"
 	BackupLost    Kind = "backup-lost"
@@ -224,6 +225,9 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("etcd-unprotected", trait.OfBackups),
 	// warning: A job of some master's stewardd is failing.
 	row("job-failing", trait.OfBackups, trait.WarningAlerts),
+	// info: steward has set aside old data, snapshots or files on this machine. The finding says when each
+	// can go. Only root sees all of them.
+	row(SetAside, trait.PerHost),
 	// info: A member's data could not be compared.
 	row(HashUnknown),
 })

@@ -50,7 +50,7 @@ func Configure(m *host.Machine, w *host.Workload, changes map[string]string, tag
 			break
 		}
 	}
-	edits := ed.editsOf(append(editableFiles(before), now.Files...))
+	edits := ed.editsOf(append(EditableFiles(before), now.Files...))
 	slices.SortFunc(edits, func(a, b Edit) int { return strings.Compare(a.Path, b.Path) })
 	if err == nil && (len(differences(now.Settings, changes)) > 0 ||
 		!before.Settings.EqualExcept(now.Settings, slices.Collect(maps.Keys(changes))...)) {
@@ -171,8 +171,8 @@ func setPodFlags(m *host.Machine, text []byte, w *host.Workload, changes map[str
 	return text, nil
 }
 
-// editableFiles returns all files that a change of settings can rewrite or create.
-func editableFiles(w *host.Workload) []string {
+// EditableFiles returns all files that a change of settings can rewrite or create.
+func EditableFiles(w *host.Workload) []string {
 	files := slices.Clone(w.Files)
 	if w.Config != "" {
 		files = append(files, w.Config)
@@ -194,5 +194,5 @@ func dropInPath(unitName, name string) string {
 // EditsOf returns the edits of a workload's files under a tag: what Configure, SetEtcdServers or Create
 // returned, or would have returned if it had not been interrupted.
 func EditsOf(m *host.Machine, w *host.Workload, tag string) []Edit {
-	return editor{m, tag}.editsOf(editableFiles(w))
+	return editor{m, tag}.editsOf(EditableFiles(w))
 }

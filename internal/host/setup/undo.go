@@ -48,7 +48,7 @@ func (ed editor) ownFiles() []string {
 	files := []string{path.Join(ed.Manifests, "etcd.yaml"), newEnvFile, newUnitFile}
 	for _, now := range []*host.Machine{ed.Machine, host.Detect(ed.Root)} {
 		for _, w := range slices.Concat(now.Etcds, now.Parts) {
-			files = append(files, editableFiles(&w)...)
+			files = append(files, EditableFiles(&w)...)
 		}
 	}
 	for i := range files {

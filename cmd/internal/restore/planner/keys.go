@@ -96,9 +96,14 @@ func ForgetKeys(ctx context.Context, r *plan.Runner, p *plan.Plan, last bool) er
 }
 
 // KeepFileKeys lets a resumed command without an identity read the restore point after the plan has ended.
-func (n *Node) KeepFileKeys(ctx context.Context, r *plan.Runner, p *plan.Plan) {
+// It returns the keys; nil if there are none.
+func (n *Node) KeepFileKeys(ctx context.Context, r *plan.Runner, p *plan.Plan) []byte {
 	keys, err := handover.Machine{Runner: r, Plan: p}.FileKeys(ctx)
-	if ids, unreadable := n.Identities(); err == nil && unreadable == nil {
+	if err != nil {
+		return nil
+	}
+	if ids, unreadable := n.Identities(); unreadable == nil {
 		n.KeepIdentities(append(ids, keys))
 	}
+	return keys.Bytes()
 }

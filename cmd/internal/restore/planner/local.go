@@ -109,7 +109,7 @@ func (n *Node) settleLastLocal(ctx context.Context) (revision.Revision, error) {
 	if dir == "" {
 		return 0, n.refuseKept("")
 	}
-	plans, current, err := n.localPlans(ctx, dir)
+	plans, current, err := LocalPlans(ctx, n.StateDir, dir, n.Note)
 	switch {
 	case err != nil:
 		return 0, fail.Hint(fmt.Errorf("read the previous restore: %w", err),
@@ -147,14 +147,16 @@ func (n *Node) refuseOpenLocal(ctx context.Context) error {
 	if dir == "" {
 		return nil
 	}
-	if _, current, _ := n.localPlans(ctx, dir); !current.Open { // its damage must not stop this restore
-		return nil
+	if _, current, _ := LocalPlans(ctx, n.StateDir, dir, n.Note); !current.Open {
+		return nil // its damage must not stop this restore
 	}
 	return fail.Refused(errors.New("a restore from a file is in progress"),
 		hint.F("resume it: {steward restore run --store %s}; undo it: {steward restore rollback --store %[1]s}", dir))
 }
 
-func (n *Node) localPlans(ctx context.Context, dir string) (*planstore.Store, planstore.Current, error) {
+// LocalPlans opens the plans in a directory that stands in for a store.
+func LocalPlans(ctx context.Context, stateDir, dir string, say func(string, ...any),
+) (*planstore.Store, planstore.Current, error) {
 	st, err := store.Open(ctx, store.Config{URL: StoreURL(dir)})
 	if err != nil {
 		return nil, planstore.Current{}, err
@@ -167,7 +169,7 @@ func (n *Node) localPlans(ctx context.Context, dir string) (*planstore.Store, pl
 	if err != nil {
 		return nil, planstore.Current{}, err
 	}
-	plans := planstore.Open(r, n.StateDir, n.Note)
+	plans := planstore.Open(r, stateDir, say)
 	current, err := plans.Current(ctx)
 	return plans, current, err
 }

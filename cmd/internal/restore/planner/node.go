@@ -151,6 +151,10 @@ func (n *Node) offlineSite() (*act.Site, error) {
 // encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
 // configured here: that must not stop a restore. It returns them if they are used.
 func (n *Node) encryptAsBefore(before []string) []string {
+	if c := n.Settings(); len(before) > 0 && LocalDir(n.StateDir, c.Store) != "" { // also in a resumed run
+		c.Encryption = config.Encryption{Recipients: before}
+		return before
+	}
 	_, err := n.Settings().Recipients()
 	if err == nil || len(before) == 0 || errors.Is(err, config.ErrRecipientsLeftOut) {
 		return nil

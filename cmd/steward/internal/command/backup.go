@@ -58,6 +58,7 @@ func (s *Session) BackupNow(ctx context.Context, say func(format string, a ...an
 
 // CreateOptions checks the encryption before it uses the network.
 func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, err error) {
+	s.EncryptLocally()
 	o = backup.CreateOptions{
 		Unencrypted: s.Config.Encryption.None, Host: Hostname(),
 	}

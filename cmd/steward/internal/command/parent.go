@@ -24,6 +24,10 @@ type Parent struct {
 	ResumesOthers bool
 	// Identities spare the person a question in every step.
 	Identities []age.Identity
+	// Recipients are those of the person's identities, for a step that gets no secret.
+	Recipients []string
+	// KeepKeys gets the file keys of a restore without a store, with which a later step reads its point.
+	KeepKeys func(keys []byte) error
 	// Links are those of [Session], for every step.
 	Links map[string]string
 	// Quota is that of the etcd which the parent will start, if the parent knows it.

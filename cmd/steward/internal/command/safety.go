@@ -35,7 +35,11 @@ func (s *Session) SafetyBackup(ctx context.Context) (*manifest.Manifest, error) 
 	s.safety = m
 	s.Note("backup %s: revision %d, %s, proven", m.ID, m.Database.Revision, term.Bytes(m.Database.Size))
 	if s.NoStore() {
-		s.Note("the backup is in %s, and is not encrypted unless you have named a recipient", s.Config.Store)
+		protection := "not encrypted"
+		if m.Object.Encrypted() {
+			protection = "encrypted"
+		}
+		s.Note("the backup is in %s, and is %s", s.Config.Store, protection)
 	}
 	return m, nil
 }

@@ -42,7 +42,7 @@ clusters. Without --cluster, --etcd or --endpoints, it checks every configured c
 			command.Bool(&o.watch, "watch", "show a live screen, with the findings that need a history").Alias("w"),
 			command.Bool(&o.freshHash, "fresh-hash", "hash all data now, stalling each member's writes for 1 to 2s per GB"),
 		},
-		Uses: command.Store | command.Etcd,
+		Uses: command.Store | command.Etcd | command.State,
 		Run:  o.run,
 	}
 }

@@ -31,6 +31,7 @@ func (b localBackup) take(ctx context.Context, say func(format string, a ...any)
 	if err != nil {
 		return "", err
 	}
+	b.EncryptLocally()
 	o := snapshot.SpoolOptions{Outline: true}
 	if o.Recipients, err = b.Config.Recipients(); err != nil {
 		return "", err

@@ -57,7 +57,7 @@ func (r *run) onAll(ctx context.Context, step local.Step, on []*master) error {
 }
 
 func (r *run) withPlanCode(s local.Secrets) local.Secrets {
-	s.PlanCode = r.secrets.planCode
+	s.PlanCode, s.Recipients = r.secrets.planCode, publicKeys(r.secrets.identities)
 	return s
 }
 

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/verify"
@@ -62,7 +61,8 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 			c.item("Start or restart the clients of this etcd.")
 		}
 		c.addWayBack(ctx)
-		c.addOldData(st)
+		c.item("In a week, remove the old data. On each master, this lists it:",
+			hint.F("{steward health}").Elsewhere())
 	}
 	if f.Parent != nil {
 		page := f.Page()
@@ -190,22 +190,6 @@ func (c checklist) addWayBack(ctx context.Context) {
 	if err == nil && last.Revision > c.at.Revision {
 		c.item("Check the data. The store has the discarded writes. To take the restore back:",
 			onAnyMaster(c.Session, hint.F("{steward recover --to-revision %d}", last.Revision)))
-	}
-}
-
-func (c checklist) addOldData(st *plan.Status) {
-	for _, party := range st.Parties {
-		dirs := act.SetAside(party)
-		if isLocal(c.Session) {
-			dirs = append(dirs, planner.LocalDir(c.StateDir(), c.Config.Store))
-		}
-		var commands []hint.Text
-		for _, dir := range dirs {
-			commands = append(commands, hint.F("{rm -r %s}", dir))
-		}
-		if commands != nil {
-			c.item("In a week, remove the old data on "+party.Machine.Host+":", commands...)
-		}
 	}
 }
 

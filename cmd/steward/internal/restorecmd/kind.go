@@ -156,7 +156,9 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	st, first := p.Status(state), party == p.Parties()[0]
 	last := (first || slices.Contains(state.Late, party)) && st.Finished && len(st.Behind()) == 0
 	if first {
-		nodeOf(s).KeepFileKeys(ctx, r, p)
+		if err := keepFileKeys(ctx, s, r, p); err != nil {
+			return err
+		}
 	}
 	if err := planner.ForgetKeys(ctx, r, p, last); err != nil {
 		return err
@@ -179,6 +181,15 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 		f.fenced = step.Began
 	}
 	return f.conclude(ctx, st)
+}
+
+// keepFileKeys is for the checks after a plan. Without a store, the person may have no identity for them.
+func keepFileKeys(ctx context.Context, s *command.Session, r *plan.Runner, p *plan.Plan) error {
+	keys := nodeOf(s).KeepFileKeys(ctx, r, p)
+	if len(keys) == 0 || !isLocal(s) || s.Parent == nil || s.Parent.KeepKeys == nil {
+		return nil
+	}
+	return s.Parent.KeepKeys(keys)
 }
 
 // noteMilestone names the steps of the first master that a person waits for.

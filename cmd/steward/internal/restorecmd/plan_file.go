@@ -6,6 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
@@ -141,9 +145,15 @@ func (o *planOptions) restoreLocally(ctx context.Context, s *command.Session,
 	if err != nil {
 		return false, err
 	}
+	encryption, err := encryptionOfCopy(s)
+	if err != nil {
+		f.release()
+		return false, err
+	}
 	o.cluster.Single = o.cluster.Single || s.Config.Store == ""
 	f.Served, s.Config.Store = local.Served, planner.StoreURL(local.Dir)
-	if configureLocal(s); s.Flags.DryRun {
+	configureLocal(s)
+	if s.Config.Encryption = encryption; s.Flags.DryRun {
 		s.Config.Trust.KeyFile = filepath.Join(local.Dir, "signing-key")
 	}
 	if err := o.importFile(ctx, s, f); err != nil {
@@ -167,8 +177,34 @@ func (o *planOptions) importFile(ctx context.Context, s *command.Session, f snap
 // isLocal reports whether the session works on a [planner.LocalStore].
 func isLocal(s *command.Session) bool { return planner.LocalDir(s.StateDir(), s.Config.Store) != "" }
 
-// configureLocal drops the settings of other stores. Like etcd's own data, a local one is not encrypted: the
-// person may have no identity.
+// encryptionOfCopy returns how a local store keeps the file. The person may lack the identity of named
+// recipients, so the session gets a further one, which is never written down. The plan keeps the file's key
+// until it ends, as every restore does.
+func encryptionOfCopy(s *command.Session) (config.Encryption, error) {
+	e := s.Config.Encryption
+	if e.IsUnchosen() {
+		keys := s.OwnRecipients()
+		return config.Encryption{Recipients: keys, None: keys == nil}, nil
+	}
+	named, err := s.Config.Recipients()
+	if err != nil || len(named) == 0 {
+		return e, err
+	}
+	var id age.Identity
+	if strings.Contains(fmt.Sprint(named[0]), "pq1") { // age does not combine the two kinds
+		id, err = age.GenerateHybridIdentity()
+	} else {
+		id, err = age.GenerateX25519Identity()
+	}
+	if err != nil {
+		return e, err
+	}
+	s.TypedIdentities = append(s.TypedIdentities, id)
+	e.Recipients = append(slices.Clone(e.Recipients), command.PublicKeyOf(id))
+	return e, nil
+}
+
+// configureLocal drops the settings of other stores. A plan encrypts its backup like the one that it restores.
 func configureLocal(s *command.Session) {
 	if isLocal(s) {
 		c := s.Config

@@ -67,8 +67,8 @@ func printEvidence(p *term.Page, f health.Finding) {
 		return
 	}
 	lines := []string{f.Evidence}
-	if f.Kind == health.HistoryBreak || f.Kind == health.SplitBrain { // both sides, one below the other
-		lines = strings.Split(f.Evidence, "; ")
+	if f.Kind == health.HistoryBreak || f.Kind == health.SplitBrain || f.Kind == health.SetAside {
+		lines = strings.Split(f.Evidence, "; ") // the sides or paths, one below the other
 	}
 	for _, line := range lines {
 		p.Line("          %s", line)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -123,6 +122,8 @@ func (j *job) verify(ctx context.Context) (out Outcome, err error) {
 	words := []string{"kube", "verify"}
 	if s.Config.Store == "" {
 		words = append(words, flag("--store", planner.LastLocalStore(s.StateDir()))...)
+		keys, _ := marksOf(j.Call).read(keysMark)
+		j.secrets.Loan.FileKeys = []byte(keys)
 	}
 	return out, j.steward(ctx, words)
 }
@@ -223,29 +224,10 @@ func (j *job) handOver(ctx context.Context) (Outcome, error) {
 		a.printTasks(ctx, page)
 	}
 	membercmd.FindMachineTasks(s).PrintItems(page)
-	old := setAside(s)
-	if len(old) > 0 {
-		page.Line("[ ] In a week, remove the old data on %s:", command.Hostname())
-	}
-	for _, dir := range old {
-		page.Line("      %s", hint.F("{rm -r %s}", dir))
+	if by, _ := marksOf(j.Call).read(changedMark); by == byRejoin {
+		page.Line("[ ] In a week, remove the old data on %s. This lists it:", command.Hostname())
+		page.Line("      %s", hint.F("{steward health}").Elsewhere())
 	}
 	left, _ = marksOf(j.Call).read(taskMark)
 	return Outcome{Left: left + page.String(), Unprotected: unprotected.String()}, nil
-}
-
-// setAside returns the renamed data directories of a master that has joined. Those of a restore are on the
-// list of the master that has planned it.
-func setAside(s *command.Session) []string {
-	by, _ := marksOf(s.Call).read(changedMark)
-	e, err := s.Machine().Etcd(s.EtcdName())
-	if err != nil || by != byRejoin {
-		return nil
-	}
-	dir, err := e.DataDir()
-	if err != nil {
-		return nil
-	}
-	beside, _ := filepath.Glob(filepath.Clean(dir) + ".bak-*") // a name that is no pattern has none
-	return beside
 }

@@ -45,6 +45,8 @@ type Secrets struct {
 	SessionToken string         `json:"session_token,omitempty"`
 	Identities   []age.Identity `json:"-"`
 	PlanCode     string         `json:"plan_code,omitempty"`
+	// Recipients are the public keys of the person's identities, for a backup without a store.
+	Recipients []string `json:"recipients,omitempty"`
 	// Login is etcd's user and password, as USER:PASSWORD.
 	Login string `json:"login,omitempty"`
 	Loan  Loan   `json:"loan,omitzero"`
@@ -205,7 +207,9 @@ func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) erro
 	env.Parent = &command.Parent{
 		Agreed: j.Agreed, Relayed: j.Relayed, Identities: identities, Links: j.secrets.Loan.Links,
 		Leave: marks.leave, Brief: j.Brief, ResumesOthers: j.Together,
-		Warned: func(shown []string) { j.warnings = append(j.warnings, shown...) },
+		Recipients: j.secrets.Recipients,
+		KeepKeys:   func(keys []byte) error { return marks.write(keysMark, string(keys)) },
+		Warned:     func(shown []string) { j.warnings = append(j.warnings, shown...) },
 		Opened: func(p command.OpenPlan) error {
 			j.opened(p)
 			return marks.notePlan(p.ID, j.Step)

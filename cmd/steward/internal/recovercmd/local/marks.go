@@ -29,6 +29,7 @@ const (
 	addressMark = "address" // a newAddress
 	taskMark    = "task"    // the [Step.Leave] of the change
 	lostMark    = "lost"    // the host whose signing key this machine's has replaced; empty if unknown
+	keysMark    = "keys"    // decrypt the point of a restore without a store, until Kubernetes is checked
 
 	maxMark = 64 << 10
 	// markAge ends the aftermath of an incident. A later run must not restart a kubelet for it.
@@ -120,7 +121,7 @@ func (m marks) leave(tasks string) error { return m.write(leftMark, tasks) }
 // forget removes the mark of the change last, so that an interruption leaves something to finish. The mark of
 // the plan stays, so that a repeated command does not restore twice.
 func (m marks) forget() error {
-	all := []string{leftMark, strayMark, emptyMark, addressMark, taskMark, lostMark, changedMark}
+	all := []string{keysMark, leftMark, strayMark, emptyMark, addressMark, taskMark, lostMark, changedMark}
 	for _, name := range all {
 		err := os.Remove(filepath.Join(m.dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
