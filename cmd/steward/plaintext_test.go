@@ -123,13 +123,19 @@ func byClosedPipe(t *testing.T, cmd *exec.Cmd) {
 	forge.Must(0, cmd.Start())
 }
 
-func byClosedTerminal(t *testing.T, cmd *exec.Cmd) {
+// giveTerminal returns the master of the command's controlling terminal.
+func giveTerminal(t *testing.T, cmd *exec.Cmd) (screen *os.File) {
 	screen, tty, err := lab.OpenTerminal(200, 30)
 	if err != nil {
 		t.Skipf("no pseudo-terminals here: %v", err)
 	}
-	defer tty.Close()
+	t.Cleanup(func() { _ = tty.Close() })
 	cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = tty, tty, &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	return screen
+}
+
+func byClosedTerminal(t *testing.T, cmd *exec.Cmd) {
+	screen := giveTerminal(t, cmd)
 	fd := int(screen.Fd())
 	forge.Must(0, unix.SetNonblock(fd, true))
 	stopWhileDecrypted(t, cmd, func() { _, _ = unix.Read(fd, make([]byte, 1<<16)) })
@@ -207,4 +213,44 @@ func TestHangupAndClosedPipe(t *testing.T) {
 			t.Errorf("%s, into a closed pipe: %v: %s", line, err, &said)
 		}
 	}
+}
+
+// TestPlanLosesItsTerminal closes the terminal in the middle of a step, which must not count as a failure.
+func TestPlanLosesItsTerminal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	b := markedBackups{env: []string{
+		"STEWARD_CONFIG=" + os.DevNull, "STEWARD_STORE=" + t.TempDir(), "STEWARD_CLUSTER=main", "WORLD=" + dir,
+		"STATE_DIRECTORY=" + dir,
+	}}
+	open := b.command(dir, "m1/a m1/b<a")
+	open.Args[0] = "planner"
+	id := strings.TrimSpace(string(forge.Must(open.Output())))
+	status := func() string {
+		text, _ := b.command(dir, "plan status -o json "+id).Output()
+		return string(text)
+	}
+	stuck, run := filepath.Join(dir, "b.stuck"), "plan run --yes --party m1 "+id
+	forge.Must(0, os.WriteFile(stuck, nil, 0o600))
+	cmd := b.command(dir, run)
+	screen := giveTerminal(t, cmd)
+	forge.Must(0, cmd.Start())
+	lab.Eventually(t, time.Minute, "the second step has begun", func() error {
+		if now := status(); !strings.Contains(now, `"done"`) || !strings.Contains(now, `"begun"`) {
+			return errors.New(now)
+		}
+		return nil
+	})
+	forge.Must(0, screen.Close())
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != int(fail.Interrupted) {
+		t.Errorf("it ends with %v", err)
+	}
+	if now := status(); !strings.Contains(now, `"begun"`) || !strings.Contains(now, `"done"`) {
+		t.Errorf("the steps have changed: %s", now)
+	}
+	forge.Must(0, os.Remove(stuck))
+	if said, err := b.command(dir, run).CombinedOutput(); err != nil {
+		t.Errorf("resuming: %v: %s", err, said)
+	}
+	forge.Must(os.Stat(filepath.Join(dir, "b")))
 }

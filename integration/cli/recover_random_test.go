@@ -34,31 +34,31 @@ func TestRecoverRandomIncidents(t *testing.T) {
 		lines := 5 + random.IntN(45)
 		t.Logf("incident %d: %s, %s; killed after %d lines", round, what.name, odd.Name, lines)
 		stray := what.happen(d, random, odd)
-		screens := d.killAfter(lines, random.IntN(2) == 0)
-		screens += d.recovers(d.laptop, d.overSSH())
+		d.killAfter(lines, random.IntN(2) == 0)
+		d.recovers(d.laptop, d.overSSH())
 		d.wantWhole(d.c.Members...)
-		d.wantKept(odd, stray, screens)
+		d.wantKept(odd, stray)
 		if t.Failed() {
 			return
 		}
 	}
 }
 
-// wantKept wants the key of another history in a renamed directory that a screen has named. Without such a
+// wantKept wants the key of another history in a renamed directory that health names. Without such a
 // key, it checks nothing.
-func (d *desk) wantKept(m *machines.Member, key, screens string) {
+func (d *desk) wantKept(m *machines.Member, key string) {
 	if key == "" {
 		return
 	}
 	files := m.Script(d.t, fmt.Sprintf("grep -rlF %s %s.bak-*", key, m.DataDir))
 	dir, _, _ := strings.Cut(files, "/member/")
-	if !strings.Contains(screens, dir) {
-		d.t.Errorf("no screen names %s", dir)
+	if !strings.Contains(m.Script(d.t, "steward health || :"), dir) {
+		d.t.Errorf("health does not name %s", dir)
 	}
 }
 
 // killAfter kills the command on the laptop, which ends the agents in order, or else the agents.
-func (d *desk) killAfter(lines int, agents bool) (screen string) {
+func (d *desk) killAfter(lines int, agents bool) {
 	s := d.begins(d.laptop, d.overSSH())
 	d.attend("the command has made progress", func() bool {
 		return strings.Count(s.seen(), "\n") >= lines || len(s.done) > 0
@@ -68,7 +68,6 @@ func (d *desk) killAfter(lines int, agents bool) (screen string) {
 	} else {
 		d.kill(s, d.laptop)
 	}
-	return s.seen()
 }
 
 // kill returns once the command and all its agents have ended.

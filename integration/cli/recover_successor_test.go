@@ -281,7 +281,7 @@ func TestRecoverSuccessorWithoutCAKey(t *testing.T) {
 		d.outcome(run)
 	}
 	screen = strings.Join(strings.Fields(d.recovers(m.Machine, command)), " ")
-	for _, task := range []string{"name m3 by its old address", "old key of m3", "default.bak-"} {
+	for _, task := range []string{"name m3 by its old address", "old key of m3", "remove the old data"} {
 		if !strings.Contains(screen, task) {
 			t.Errorf("the last run has no task %q", task)
 		}

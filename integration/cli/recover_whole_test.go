@@ -56,7 +56,8 @@ func TestRecoverSeparateClusters(t *testing.T) {
 	stray := d.restoreEach(nil, m3)
 	wantShell(t, m1.Machine, 4, "(?s)only a person.*--use etcd2", "steward recover --yes")
 	wantShell(t, m3.Machine, 3, "(?s)on etcd1:.*steward recover --use etcd1", "steward recover --yes --use etcd1")
-	d.wantKept(m3, stray, d.recovers(d.laptop, d.overSSH()))
+	d.recovers(d.laptop, d.overSSH())
+	d.wantKept(m3, stray)
 	d.wantWhole(d.c.Members...)
 }
 

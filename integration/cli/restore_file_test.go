@@ -146,7 +146,7 @@ func TestRestoreFileEncrypted(t *testing.T) {
 			mortalName+" restore plan"+file+flags+" || :")
 	}
 	interrupted(named)
-	wantShell(t, m, 0, "restores/1\\s+can go after", "steward health")
+	wantShell(t, m, 0, "restores/1\\s+can go after", "steward health || :")
 	wantShell(t, m, 0, "rolled.back", "steward restore rollback --yes")
 	wantShell(t, m, 0, "^bad", get)
 	for _, flags := range []string{named, "--identity /root/id.txt"} {
@@ -159,7 +159,7 @@ func TestRestoreFileEncrypted(t *testing.T) {
 	wantShell(t, m, 0, `^(\S+\.age\n){7}$`,
 		"find "+defaultState+" -name '*.zst*' -o -name one-time-identity -o -name keys")
 	wantShell(t, m, 0, "good", "steward keys get key --identity /root/id.txt --store "+defaultState+"/restores/4")
-	wantShell(t, m, 0, `default\.bak-\S+\s+can go after`, "steward health")
+	wantShell(t, m, 0, `default\.bak-\S+\s+can go after`, "steward health || :")
 }
 
 // TestJourneyLostQuorum returns to three members without a store. One lost member still has its old data.

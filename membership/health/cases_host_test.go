@@ -12,6 +12,10 @@ import (
 // hostCases are of alarms, sizes, versions and hosts.
 var hostCases = []judgeCase{
 	{
+		"old data", func(in *Input) { keeping(in, host.OldData, 8*day) },
+		[]finding{{Info, SetAside, "", "/kept can go now", "rm -r /kept"}},
+	},
+	{
 		"NOSPACE", func(in *Input) {
 			in.View.Answers[0].Alarms = []probe.Alarm{{
 				Member: 2,

@@ -146,6 +146,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("installer-ca-key"),
 	// info, only for root: A restore would refuse this machine's layout.
 	row("restore-refused"),
+	// info: steward has set aside data or files on this machine. The finding says when each can go.
+	row(SetAside, trait.PerHost),
 	// critical: The store holds no good backup.
 	row(BackupMissing, trait.OfBackups, trait.OwnAlert),
 	// critical: Backups that a stewardd knew have vanished.
@@ -225,9 +227,6 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("etcd-unprotected", trait.OfBackups),
 	// warning: A job of some master's stewardd is failing.
 	row("job-failing", trait.OfBackups, trait.WarningAlerts),
-	// info: steward has set aside old data, snapshots or files on this machine. The finding says when each
-	// can go. Only root sees all of them.
-	row(SetAside, trait.PerHost),
 	// info: A member's data could not be compared.
 	row(HashUnknown),
 })

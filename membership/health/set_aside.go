@@ -42,7 +42,7 @@ func (j *judge) setAside() {
 			when, from := "can go now", k.Since.Add(s.wait)
 			switch {
 			case k.Sort == host.HeldManifest:
-				when = "must stay, and moves back when the pod is released"
+				when = "must stay until the pod is released"
 			case from.After(j.Now):
 				when = "can go after " + from.UTC().Format(time.DateOnly)
 			case obstacle != "":
@@ -52,7 +52,10 @@ func (j *judge) setAside() {
 			}
 			lines = append(lines, k.Path+" "+when)
 		}
-		d := draft{Text: "steward has set aside " + s.what, Evidence: strings.Join(lines, "; ")}
+		d := draft{
+			Text: "steward has set aside " + s.what, Evidence: strings.Join(lines, "; "),
+			Next: hint.Plain("keep it until then"),
+		}
 		if due != nil {
 			d.Next = hint.F("unless you still need it: {rm -r %s}", due)
 		}

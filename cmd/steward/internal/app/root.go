@@ -55,6 +55,7 @@ Exit codes:
    3    a check found problems
    4    refused as unsafe
    130  interrupted
+   141  the output was closed
 
 Results go to standard output, everything else to standard error.`,
 		Flags:    []*command.Flag{command.Bool(&showVersion, "version", "print the version").Alias("v")},
