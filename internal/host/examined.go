@@ -27,6 +27,7 @@ type Examined struct {
 type Kept struct {
 	Sort  KeptSort
 	Path  string
+	Etcd  string // the name of the etcd whose data it is, if any
 	Since time.Time
 }
 

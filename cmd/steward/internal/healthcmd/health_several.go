@@ -104,6 +104,7 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 			if err != nil {
 				return err
 			}
+			addSetAside(ctx, clusters, i, k, &in)
 			outlook := foresee(ctx, c.Session, k, &in)
 			all[i].report = newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in, outlook)
 			all[i].now = in.Now

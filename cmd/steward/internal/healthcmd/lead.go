@@ -59,10 +59,6 @@ func glance(ctx context.Context, own examiner.Member, f *incident.Master) {
 func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) incident.Outlook {
 	m := k.Machine
 	e, start := examineMachine(ctx, s, k, in)
-	if here := aside.Of(in); e == nil || e == cmp.Or(m.PrimaryEtcd(), e) { // once for a machine
-		here.Kept = findSetAside(m, s.StateDir(), k.Cluster.Snapshot.Spool)
-		here.MayHavePlan = here.Kept != nil && mayHaveLocalPlan(ctx, s, m)
-	}
 	if e != nil && isAnswering(e, in.View) {
 		reading, cancel := context.WithTimeout(ctx, max(thoroughTimeout, s.Flags.Timeout))
 		findDoubt(reading, examiner.NewSuspect(s, m, e, k.History()), in)

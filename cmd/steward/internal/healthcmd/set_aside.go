@@ -11,8 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -20,6 +22,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/membership/health"
 )
 
 // The names that steward gives. They are narrow, since a person will remove what matches.
@@ -35,13 +38,28 @@ const (
 var usualDataDirs = []string{"/var/lib/etcd", "/var/lib/etcd/default"}
 
 // A keptSearch collects what steward has set aside on a machine.
-type keptSearch struct{ found []host.Kept }
+type keptSearch struct {
+	found []host.Kept
+	etcd  string // whose data is searched now
+}
+
+// addSetAside gives a cluster its own old data, since its state decides about them. The first gets the rest.
+func addSetAside(ctx context.Context, all []subject, i int, k *checkup.Checkup, in *health.Input) {
+	here := aside.Of(in)
+	for _, kept := range findSetAside(k.Machine, all[i].StateDir(), k.Cluster.Snapshot.Spool) {
+		owns := func(s subject) bool { return kept.Etcd != "" && s.EtcdName() == kept.Etcd }
+		if i == max(0, slices.IndexFunc(all, owns)) {
+			here.Kept = append(here.Kept, kept)
+		}
+	}
+	here.MayHavePlan = here.Kept != nil && mayHaveLocalPlan(ctx, all[i].Session, k.Machine)
+}
 
 // findSetAside is the one list of what steward has set aside. spool may be "".
 func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 	var k keptSearch
 	kubernetes := filepath.Dir(m.Manifests)
-	dataDirs, settings := slices.Clone(usualDataDirs), []string{
+	settings := []string{
 		filepath.Dir(config.DefaultPath), filepath.Dir(config.DefaultPath) + "/credentials",
 		kubernetes, kubernetes + "/pki", kubernetes + "/pki/etcd",
 	}
@@ -55,17 +73,14 @@ func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 	}
 	for _, e := range m.Etcds {
 		dirs, _ := e.DataDirs() // another finding says why they are unknown
-		dataDirs = append(dataDirs, dirs...)
+		k.etcd = e.Name
+		k.searchDataDirs(m, dirs)
 		for _, c := range m.Certificates(&e) {
 			settings = append(settings, filepath.Dir(c.Path), filepath.Dir(c.Key))
 		}
 	}
-	for _, dir := range dataDirs {
-		if real, err := disk.Resolve(m.Path(dir)); err == nil {
-			k.searchData(filepath.Dir(real), regexp.QuoteMeta(filepath.Base(real)+"."))
-			k.searchData(real, `(member\.)?`)
-		}
-	}
+	k.etcd = ""
+	k.searchDataDirs(m, usualDataDirs)
 	for _, dir := range slices.DeleteFunc(settings, func(dir string) bool { return !filepath.IsAbs(dir) }) {
 		k.search(host.OldFile, m.Path(dir), oldFileForm)
 	}
@@ -81,6 +96,15 @@ func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 		k.search(host.Leftover, dir, scratchForm)
 	}
 	return k.found
+}
+
+func (k *keptSearch) searchDataDirs(m *host.Machine, dirs []string) {
+	for _, dir := range dirs {
+		if real, err := disk.Resolve(m.Path(dir)); err == nil {
+			k.searchData(filepath.Dir(real), regexp.QuoteMeta(filepath.Base(real)+"."))
+			k.searchData(real, `(member\.)?`)
+		}
+	}
 }
 
 // searchData finds what has replaced a data directory, or was to, under names that begin with base.
@@ -125,7 +149,7 @@ func (k *keptSearch) add(sort host.KeptSort, path string) {
 		}
 		return nil
 	})
-	k.found = append(k.found, host.Kept{Sort: sort, Path: path, Since: time.Unix(0, changed)})
+	k.found = append(k.found, host.Kept{Sort: sort, Path: path, Etcd: k.etcd, Since: time.Unix(0, changed)})
 }
 
 // mayHaveLocalPlan reports whether a plan is unfinished that no configured store shows, or that is unknown.
