@@ -30,9 +30,9 @@ type place struct {
 	// directory, the only file of a write-ahead log.
 	inside bool
 
-	around  *rootdir.Dir // holds the working directory, and gets the result
-	dir     *rootdir.Dir // the working directory
-	release func() error // removes it
+	around *rootdir.Dir // holds the working directory, and gets the result
+	dir    *rootdir.Dir // the working directory
+	owned  *plaintext.Owned
 }
 
 // newPlace decides where the restore with the given ID builds path, under a name in the working directory.
@@ -116,14 +116,14 @@ func (p *place) makeWorkDir() error {
 	if err != nil {
 		return err
 	}
-	p.dir, p.release = s.dir, plaintext.Own(s.erase)
+	p.dir, p.owned = s.dir, plaintext.Own(s.erase)
 	return s.markOwn()
 }
 
 // removeWorkDir removes the working directory and releases the lock.
 func (p *place) removeWorkDir() (err error) {
 	if p.dir != nil {
-		err = errors.Join(p.release(), p.dir.Close())
+		err = errors.Join(p.owned.Release(), p.dir.Close())
 		p.dir = nil
 	}
 	return errors.Join(err, p.close())

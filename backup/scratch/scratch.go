@@ -25,9 +25,9 @@ const scratchPattern = "steward-scratch-*"
 type Dir struct {
 	File *os.File // the database
 
-	around  *rootdir.Dir
-	dir     *rootdir.Dir // open for its lock
-	release func() error
+	around *rootdir.Dir
+	dir    *rootdir.Dir // open for its lock
+	owned  *plaintext.Owned
 }
 
 // New creates a working directory in dir if space bytes are free, and removes those of killed processes.
@@ -87,7 +87,7 @@ func lockedScratch(around *rootdir.Dir) (*Dir, error) {
 		return nil, errors.Join(fmt.Errorf("create a scratch file: %w", err), s.dir.Explain(err),
 			s.dir.Close())
 	}
-	s.release = plaintext.Own(func() error { return s.dir.RemoveFrom(around, "") })
+	s.owned = plaintext.Own(func() error { return s.dir.RemoveFrom(around, "") })
 	return s, nil
 }
 
@@ -124,7 +124,7 @@ func (s *Dir) Beside(name string) string {
 // Unlink removes the directory now, so that not even a kill leaves the database behind. File stays open until
 // Remove. Only this process can open it again, by the returned path.
 func (s *Dir) Unlink() (path string) {
-	_ = s.release() // Remove tries again
+	_ = s.owned.Release() // Remove tries again
 	return platform.PathOf(s.File)
 }
 
@@ -132,7 +132,7 @@ func (s *Dir) Unlink() (path string) {
 func (s *Dir) Remove(err *error) {
 	*err = s.around.Explain(s.dir.Explain(*err))
 	_ = s.File.Close() // or closed already
-	_ = s.release()
+	_ = s.owned.Release()
 	_ = s.dir.Close()
 	_ = s.around.Close()
 }

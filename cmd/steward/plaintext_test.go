@@ -87,7 +87,8 @@ func stopWhileDecrypted(t *testing.T, cmd *exec.Cmd, meanwhile func()) {
 	for pid := cmd.Process.Pid; ; time.Sleep(time.Millisecond) {
 		meanwhile()
 		forge.Must(0, cmd.Process.Signal(syscall.SIGSTOP))
-		forge.Must(0, unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil))
+		const untilStopped = unix.WSTOPPED | unix.WEXITED | unix.WNOWAIT
+		forge.Must(0, unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), untilStopped, nil))
 		open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 		if len(open) == 0 {
 			t.Fatalf("it has ended before it was seen to decrypt: %v", cmd.Wait())

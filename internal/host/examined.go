@@ -1,9 +1,10 @@
 package host
 
 import (
+	"time"
+
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
-	"time"
 )
 
 // Examined has what a checkup has found on the machine itself.

@@ -22,30 +22,34 @@ func Unnamed(dir string) (*os.File, error) {
 }
 
 var (
-	// exiting is locked for good by removeAll. So no work gets past its release, to report or to publish
+	// exiting is locked for good by removeAll. So no work gets past its Release, to report or to publish
 	// what it has made of files that were taken from it.
 	exiting sync.RWMutex
-	// owned has a pointer to each registered function.
+	// owned is the set of each *Owned that is not released.
 	owned sync.Map
 )
 
-// Own registers the removal of something that needs a name, before any data is written to it. remove must
-// accept that it is gone. release calls remove and ends the registration.
-func Own(remove func() error) (release func() error) {
+// Owned is something that needs a name.
+type Owned struct{ remove func() error }
+
+// Own registers a removal, before any data is written. remove must accept that there is nothing left.
+func Own(remove func() error) *Owned {
 	exiting.RLock()
 	defer exiting.RUnlock()
-	owned.Store(&remove, nil)
-	return func() error {
-		exiting.RLock()
-		defer exiting.RUnlock()
-		defer owned.Delete(&remove)
-		return remove()
-	}
+	o := &Owned{remove}
+	owned.Store(o, nil)
+	return o
 }
 
 // OwnPath is Own for a file or a tree whose parent no other user can change.
-func OwnPath(path string) (release func() error) {
-	return Own(func() error { return os.RemoveAll(path) })
+func OwnPath(path string) *Owned { return Own(func() error { return os.RemoveAll(path) }) }
+
+// Release removes it, and ends the registration. It can be repeated.
+func (o *Owned) Release() error {
+	exiting.RLock()
+	defer exiting.RUnlock()
+	defer owned.Delete(o)
+	return o.remove()
 }
 
 // Publish runs the renames that take a result out of an owned directory. An exit waits for them, since it
@@ -62,9 +66,9 @@ const removeTries = 20
 // removeAll must be followed by the end of the process.
 func removeAll() {
 	exiting.Lock()
-	for remove := range owned.Range {
+	for o := range owned.Range {
 		for range removeTries {
-			if (*remove.(*func() error))() == nil {
+			if o.(*Owned).remove() == nil {
 				break
 			}
 		}

@@ -44,8 +44,8 @@ func Boot(ctx context.Context, dbPath, scratch string, at revision.Revision) (s 
 	if err != nil {
 		return s, err
 	}
-	release := plaintext.OwnPath(dir)
-	defer func() { err = errors.Join(err, release()) }()
+	owned := plaintext.OwnPath(dir)
+	defer func() { err = errors.Join(err, owned.Release()) }()
 	st, err := os.Stat(dbPath)
 	if err != nil {
 		return s, err

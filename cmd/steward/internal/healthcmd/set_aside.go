@@ -89,7 +89,7 @@ func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 	k.search(host.OldSnapshot, filepath.Join(state, "restores"), `^\d+$`)
 	k.search(host.OldSnapshot, filepath.Join(state, "backups"), "")
 	k.search(host.OldSnapshot, filepath.Join(state, "survivors"), `\.db$`)
-	if backups, _ := fs.Glob(os.DirFS(state), "store/*/snapshots"); backups != nil {
+	if backups, _ := fs.Glob(os.DirFS(state), "store/*/*/snapshots"); backups != nil {
 		k.add(host.OldSnapshot, filepath.Join(state, "store"))
 	}
 	for _, dir := range []string{spool, anyfile.TempDir(), filepath.Join(state, "survivors")} {

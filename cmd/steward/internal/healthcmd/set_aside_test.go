@@ -48,7 +48,7 @@ func TestFindSetAside(t *testing.T) {
 	}
 	for path := range want {
 		if !strings.HasSuffix(path, "/etcd.yaml") {
-			create(path + "/main/snapshots/x")
+			create(path + "/main/timeline/snapshots/x")
 		}
 	}
 	for _, path := range []string{

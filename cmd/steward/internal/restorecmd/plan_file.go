@@ -204,7 +204,7 @@ func encryptionOfCopy(s *command.Session) (config.Encryption, error) {
 	return e, nil
 }
 
-// configureLocal drops the settings of other stores. A plan encrypts its backup like the one that it restores.
+// configureLocal drops the settings of other stores. A plan encrypts its backup like the restored one.
 func configureLocal(s *command.Session) {
 	if isLocal(s) {
 		c := s.Config

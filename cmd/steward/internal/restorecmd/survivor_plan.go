@@ -117,9 +117,9 @@ func (s survivors) ownSnapshot(file string) (release func()) {
 	if s.Given(&s.to) {
 		return func() {}
 	}
-	remove := plaintext.OwnPath(file)
+	owned := plaintext.OwnPath(file)
 	return sync.OnceFunc(func() {
-		if remove() != nil {
+		if owned.Release() != nil {
 			s.Warn("cannot remove %s, which has secrets in plain text", file)
 		}
 	})

@@ -154,8 +154,8 @@ func (m *member) steward(ctx context.Context, answer io.Writer, words []string) 
 func (m *member) survive(ctx context.Context, c incident.Choice, asked *request) error {
 	file := filepath.Join(m.etcd.own(), "survivor.db")
 	_ = os.Remove(file) // of an attempt that was killed; the data that it was made of is still there
-	release := plaintext.OwnPath(file)
-	defer func() { _ = release() }()
+	owned := plaintext.OwnPath(file)
+	defer func() { _ = owned.Release() }()
 	instead := incident.Wishes{Gone: asked.Gone, Wiped: asked.Wiped, Use: incident.UseSurvivor}
 	choose := hint.F("to keep this disk's data: %s", shell().Recover(m.etcd.name, instead.Flags()...))
 	point, err := m.rescue(ctx, c, file, choose)
