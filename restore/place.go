@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -31,6 +32,7 @@ type place struct {
 
 	around *rootdir.Dir // holds the working directory, and gets the result
 	dir    *rootdir.Dir // the working directory
+	owned  *plaintext.Owned
 }
 
 // newPlace decides where the restore with the given ID builds path, under a name in the working directory.
@@ -114,14 +116,14 @@ func (p *place) makeWorkDir() error {
 	if err != nil {
 		return err
 	}
-	p.dir = s.dir
+	p.dir, p.owned = s.dir, plaintext.Own(s.erase)
 	return s.markOwn()
 }
 
 // removeWorkDir removes the working directory and releases the lock.
 func (p *place) removeWorkDir() (err error) {
 	if p.dir != nil {
-		err = (&scratch{name: p.scratchName(p.id), id: p.id, dir: p.dir, around: p.around}).remove()
+		err = errors.Join(p.owned.Release(), p.dir.Close())
 		p.dir = nil
 	}
 	return errors.Join(err, p.close())

@@ -33,6 +33,7 @@ var untypedAdvice = map[health.Kind]string{
 	"history-unchecked":     "typed in break-unchecked.txtar",
 	health.BackupLost:       "typed in cmd/stewardd: TestOneJudge",
 	"revocation-unverified": "followed in revoke.txtar",
+	health.SetAside:         "advises no command of steward",
 	"key-untrusted":         "followed in cmd/stewardd: TestLostKey",
 	"keys-dropped":          "its restore takes a master; cmd/stewardd: TestDeletedKeys checks the revision",
 	"example-keys":          "advises no command of steward",

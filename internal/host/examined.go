@@ -1,6 +1,8 @@
 package host
 
 import (
+	"time"
+
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 )
@@ -17,7 +19,31 @@ type Examined struct {
 	Faults    []Fault
 	// ControlPlane is a program of Kubernetes that fails although etcd works; nil if none is known to.
 	ControlPlane *Fault
+	Kept         []Kept
+	// MayHavePlan reports a sign of an unfinished plan, other than in the configured store.
+	MayHavePlan bool
 }
+
+// Kept is something that steward has set aside on this machine.
+type Kept struct {
+	Sort  KeptSort
+	Path  string
+	Etcd  string // the name of the etcd whose data it is, if any
+	Since time.Time
+}
+
+// A KeptSort says what was set aside.
+type KeptSort int
+
+// The sorts.
+const (
+	OldData      KeptSort = iota // a renamed data directory
+	UnusedData                   // built by a plan, and not in place
+	Leftover                     // a working directory
+	OldSnapshot                  // taken or imported without a store
+	OldFile                      // settings, certificates or a program
+	HeldManifest                 // of a static pod that must not start
+)
 
 // A Fault is why this machine's etcd does not work, or works badly.
 type Fault struct {

@@ -22,6 +22,7 @@ const (
 	AlarmNoSpace   Kind = "alarm-nospace"
 	NoLeader       Kind = "no-leader"
 	HashUnknown    Kind = "hash-unknown"
+	SetAside       Kind = "set-aside"
 
 	HistoryBreak  Kind = "history-break"
 	BackupLost    Kind = "backup-lost"
@@ -145,6 +146,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("installer-ca-key"),
 	// info, only for root: A restore would refuse this machine's layout.
 	row("restore-refused"),
+	// info: steward has set aside data or files on this machine. The finding says when each can go.
+	row(SetAside, trait.PerHost),
 	// critical: The store holds no good backup.
 	row(BackupMissing, trait.OfBackups, trait.OwnAlert),
 	// critical: Backups that a stewardd knew have vanished.
