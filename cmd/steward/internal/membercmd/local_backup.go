@@ -25,7 +25,7 @@ type localBackup struct {
 	planID string
 }
 
-// take returns the path of the proven snapshot.
+// take returns the path of the snapshot. The plan has compared the members before.
 func (b localBackup) take(ctx context.Context, say func(format string, a ...any)) (path string, err error) {
 	dir, err := rootdir.MakeState(filepath.Join(b.StateDir(), "backups"))
 	if err != nil {
@@ -63,7 +63,7 @@ func (b localBackup) take(ctx context.Context, say func(format string, a ...any)
 	if err := keepSnapshot(spool.Object(), path); err != nil {
 		return "", fmt.Errorf("write %s: %w", path, err)
 	}
-	say("backup %s: revision %d, %s, proven, %s", path, spool.Revision, term.Bytes(spool.Size), protection)
+	say("backup %s: revision %d, %s, %s", path, spool.Revision, term.Bytes(spool.Size), protection)
 	return path, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
@@ -85,14 +86,21 @@ func (r *run) locateInPod(ctx context.Context, member *pod.Running) (string, err
 	return local.DescribePoint(ctx, s, r.at)
 }
 
-// acceptUsersInPod passes a person's consent to older users on to the member's start, which can ask nobody.
-// That start reports any other problem of the point.
-func (r *run) acceptUsersInPod(ctx context.Context, member *pod.Running) error {
+// consentInPod passes a person's decisions about revocations and older users on to the member's start, which
+// can ask nobody. That start reports any other problem of the point.
+func (r *run) consentInPod(ctx context.Context, member *pod.Running) error {
 	s, err := member.Session()
 	if err != nil {
 		return err
 	}
 	at, _ := local.LocatePoint(ctx, s, r.at)
+	if stored, unread := s.Repository(ctx); unread == nil {
+		ids, _ := s.Identities()
+		if err := point.CheckRevoked(ctx, stored, r.at, point.Options{Identities: ids}); err != nil {
+			return err
+		}
+	}
+	r.pointFlags = append(r.pointFlags, r.Repeat(&r.Flags.IgnoreUnverified, &r.Flags.AllowUnsigned)...)
 	s = &command.Session{Call: r.Call, Config: s.Config} // the member's own is silent
 	if at != nil {
 		err = at.AskForUsers(ctx, s.ConsentToUsers)
@@ -107,7 +115,7 @@ func (r *run) acceptUsersInPod(ctx context.Context, member *pod.Running) error {
 func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choice) error {
 	err := r.show(c, true)
 	if err == nil && (c.Action == incident.Restore || c.Action == incident.Rewind) {
-		err = r.acceptUsersInPod(ctx, member)
+		err = r.consentInPod(ctx, member)
 	}
 	if err == nil {
 		err = r.Confirm(ctx, "Go on?")
