@@ -168,7 +168,7 @@ func junk(n int, text string) func(*site, trust.Pin, time.Time) bool {
 func eachSite(t *testing.T, n int, property func(s *site, m1 trust.Pin, since time.Time)) {
 	t.Helper()
 	content, info := snapshotFile(t, 3)
-	rng := rand.New(rand.NewPCG(uint64(lab.Seed(t)), 0))
+	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	for range n {
 		s := newSite(t, rng, content, info)
 		back := time.Duration(rng.IntN(len(s.wrote)+1)) * time.Minute
