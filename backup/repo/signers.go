@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/repo/sealed"
@@ -41,12 +42,16 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 		return "", nil
 	}
 	main := l.ofRoster()
-	hosts, failed := roster.Hosts(ctx, main.docs)
+	var hosts []trust.Pin
+	var failed error
+	var wg sync.WaitGroup
+	wg.Go(func() { hosts, failed = roster.Hosts(ctx, main.docs) }) // every command waits for both
+	s, err := l.read(ctx)                                          // if the store is unreachable, it still has the remembered lists
+	wg.Wait()
 	for _, pin := range hosts {
 		// A master that is missing from the roster may have the best backup, so it is refused, not ignored.
 		l.docs.Trust.Ring.AddRoster(pin)
 	}
-	s, err := l.read(ctx) // if the store is unreachable, it still has the remembered lists
 	if newest := s.newest(byOperator); newest != nil {
 		newest.signers.Apply(l.docs.Trust.Ring)
 	}

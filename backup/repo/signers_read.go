@@ -212,7 +212,7 @@ func (d *listDocument) claims() (all []trust.Unverified) {
 	for _, s := range cmp.Or(d.signers, &trust.AllowedSigners{}).Signers {
 		if !s.Revoked.IsZero() {
 			pin := trust.Pin{Host: s.Host, Key: s.Key}
-			all = append(all, trust.Unverified{List: key, Pin: pin, Since: s.Revoked})
+			all = append(all, trust.Unverified{List: key, Pin: pin, Since: s.Revoked.UTC()})
 		}
 	}
 	return all
@@ -242,8 +242,9 @@ func (s *storedLists) flood() int {
 	return len(s.serials) - len(counting)
 }
 
-// unverifiedMax bounds the revocations that are told apart. Any further list counts as unread.
-const unverifiedMax = 100
+// unverifiedMax bounds the revocations that are told apart, so that junk hides none. Any further list counts
+// as unread.
+const unverifiedMax = 2*signersTries + 100
 
 func (s *storedLists) unverified() (all []trust.Unverified) {
 	verified := s.revocations()

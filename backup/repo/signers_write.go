@@ -53,15 +53,26 @@ func (l signersLists) Change(ctx context.Context, by *trust.Signer, replace bool
 	return l.writeList(ctx, s, list, by)
 }
 
-// Dismiss rejects the revocations that this machine cannot verify, on all that accept the key.
+// Dismiss rejects the unverified revocations that Apply has found, on all machines that accept the key.
 func (l signersLists) Dismiss(ctx context.Context, by *trust.Signer) error {
+	if main := l.ofRoster(); main.docs != l.docs {
+		if err := main.Dismiss(ctx, by); err != nil {
+			return err
+		}
+	}
 	s, err := l.read(ctx)
-	if err != nil {
+	if err != nil || len(s.unverified()) == 0 {
 		return err
+	}
+	shown := l.docs.Trust.Unverified()
+	if l.applyRevocations(ctx, s, true); !slices.Equal(shown, l.docs.Trust.Unverified()) {
+		return fail.Refused(errors.New("the revocations have changed meanwhile"), "run the same command again")
 	}
 	d := decision{Flood: s.flood()}
 	for _, list := range s.undecided() {
-		d.Dismissed = append(d.Dismissed, list.sum)
+		if len(list.claims()) > 0 {
+			d.Dismissed = append(d.Dismissed, list.sum)
+		}
 	}
 	return l.writeDecision(ctx, s, d, by)
 }

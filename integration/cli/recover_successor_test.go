@@ -68,6 +68,9 @@ func TestRecoverSuccessor(t *testing.T) {
 			if strings.Contains(screen, "by its old address") != (s.newAddress && !s.allLost) && screen != "" {
 				t.Error("the task for clients belongs to a new address in a running cluster")
 			}
+			if strings.Count(screen, " is revoked: ") != len(fresh) && screen != "" {
+				t.Error("not every lost key is revoked")
+			}
 			d.wantSucceeded(after)
 			if i == 0 {
 				manual.Shows(t, "recover-successor", screen)

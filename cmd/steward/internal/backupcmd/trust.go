@@ -77,7 +77,7 @@ func trustList(ctx context.Context, s *command.Session) error {
 func (s *signers) adviseOnUnverified() {
 	p := s.repo.Trust()
 	all := p.Unverified()
-	if s.cautionOfUnverified(); len(all) == 0 || s.JSON() {
+	if s.warnOfUnverified(); len(all) == 0 || s.JSON() {
 		return
 	}
 	if i := slices.IndexFunc(all, func(u trust.Unverified) bool { return !u.IsUnread() }); i >= 0 {

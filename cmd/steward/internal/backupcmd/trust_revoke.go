@@ -188,7 +188,7 @@ func (o *trustRevokeOptions) dismissAll(ctx context.Context, s *signers) error {
 		s.Note("nothing to change: no revocation is unverified")
 		return nil
 	}
-	s.cautionOfUnverified()
+	s.warnOfUnverified()
 	by, err := o.signer(ctx, s)
 	switch {
 	case err != nil || by != nil:
@@ -212,15 +212,18 @@ func (o *trustRevokeOptions) dismissAll(ctx context.Context, s *signers) error {
 	return err
 }
 
-// unverifiedShown keeps a flood of lists on one screen.
-const unverifiedShown = 5
-
-func (s *signers) cautionOfUnverified() {
-	all := s.repo.Trust().Unverified()
-	for _, u := range all[:min(len(all), unverifiedShown)] {
-		s.Warn("%s", u)
+// warnOfUnverified names every revocation that can be read: junk must not hide a true one.
+func (s *signers) warnOfUnverified() {
+	unread := 0
+	for _, u := range s.repo.Trust().Unverified() {
+		if u.IsUnread() {
+			unread++
+		}
+		if !u.IsUnread() || unread == 1 {
+			s.Warn("%s", u)
+		}
 	}
-	if more := len(all) - unverifiedShown; more > 0 {
-		s.Warn("and %d more", more)
+	if unread > 1 {
+		s.Warn("further lists cannot be read either")
 	}
 }

@@ -33,6 +33,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 	if err != nil {
 		return err
 	}
+	var present []string
 	for _, m := range on {
 		out, err := m.Do(ctx, task(local.HandOver), m.lent, ignorePlan)
 		if err != nil {
@@ -40,11 +41,12 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 		}
 		r.report.leave(out.Left)
 		r.report.leave(out.Unprotected)
+		present = append(present, cmp.Or(out.Hostname, m.name))
 		if out.IsNewHost { // also from a run that was interrupted
 			r.report.noteNewHost(m.name, out.Replaces)
 		}
 	}
-	if err := r.offerRevocations(ctx, on[0]); err != nil {
+	if err := r.offerRevocations(ctx, on[0], present); err != nil {
 		return err
 	}
 	if r.unverified != nil { // the next run checks again

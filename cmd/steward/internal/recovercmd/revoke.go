@@ -10,8 +10,8 @@ import (
 )
 
 // offerRevocations revokes the keys of the lost machines if a person agrees. What it leaves is a task, and
-// never fails the recovery.
-func (r *run) offerRevocations(ctx context.Context, on *master) error {
+// never fails the recovery. present are the host names of the machines that have been recovered.
+func (r *run) offerRevocations(ctx context.Context, on *master, present []string) error {
 	rep := &r.report
 	for _, lost := range slices.Compact(slices.Sorted(slices.Values(rep.lostHosts))) {
 		if lost == "" || !r.canDecide() || on.facts.IsOlder {
@@ -21,7 +21,7 @@ func (r *run) offerRevocations(ctx context.Context, on *master) error {
 		if command.AskYes(ctx, r.Call, question) != nil {
 			continue
 		}
-		if err := r.revoke(ctx, on, lost); err != nil {
+		if err := r.revoke(ctx, on, lost, slices.Contains(present, lost)); err != nil {
 			r.Warn("the key of %s is not revoked: %v", lost, err)
 			continue
 		}
@@ -30,7 +30,7 @@ func (r *run) offerRevocations(ctx context.Context, on *master) error {
 	return ctx.Err()
 }
 
-func (r *run) revoke(ctx context.Context, on *master, lost string) error {
+func (r *run) revoke(ctx context.Context, on *master, lost string, isNameInUse bool) error {
 	if r.secrets.joinCode == "" { // an earlier run has enrolled the master
 		text, err := r.person.ask(ctx, term.AskSecret, "Join code of steward setup (input is hidden):")
 		if err != nil {
@@ -44,8 +44,7 @@ func (r *run) revoke(ctx context.Context, on *master, lost string) error {
 	}
 	step := task(local.Revoke)
 	step.Replaces, secrets.JoinCode = lost, r.secrets.joinCode
-	step.IsNameInUse = slices.ContainsFunc(r.masters,
-		func(m *master) bool { return m.name == lost || m.facts.KitName == lost })
+	step.IsNameInUse = isNameInUse
 	_, err = on.Do(ctx, step, secrets, ignorePlan)
 	return err
 }

@@ -58,6 +58,7 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 	case HandOver:
 		out, err := j.handOver(ctx)
 		out.Replaces, out.IsNewHost = marksOf(j.Call).read(lostMark)
+		out.Hostname = command.Hostname()
 		return out, err
 	case ForgetMark:
 		return Outcome{}, marksOf(j.Call).forget()

@@ -151,6 +151,8 @@ type Outcome struct {
 	// IsNewHost reports a new signing key. Replaces is the lost host whose key is still trusted, if known.
 	IsNewHost bool   `json:"new_host,omitempty"`
 	Replaces  string `json:"replaces,omitempty"`
+	// Hostname is the machine's name on the roster, for [HandOver]. ssh may know a successor by the old one.
+	Hostname string `json:"hostname,omitempty"`
 	// Warnings were shown by the commands of the step.
 	Warnings []string `json:"warnings,omitempty"`
 }
