@@ -140,6 +140,9 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	if len(o.IDs) == 0 {
+		// What a revoked host has stored is meant to stay behind.
+		out.Backups = slices.DeleteFunc(out.Backups,
+			func(b CopyResult) bool { return b.Signed.State == trust.Revoked })
 		if err := c.copyRest(ctx, listed, out); err != nil {
 			return nil, err
 		}
@@ -263,6 +266,10 @@ func copyProblem(ctx context.Context, err error) (problem string, failure error)
 // transfer copies one backup unless it exists.
 func (c *copier) transfer(ctx context.Context, e repo.Entry, signed *trust.Verdict) (string, error) {
 	m, err := c.o.From.Manifest(ctx, e)
+	if v, _ := trust.VerdictOf(err); v.State == trust.Revoked {
+		*signed = v
+		c.o.From.Documents().Ignore(e.Manifest.Key, v)
+	}
 	if err != nil {
 		return copyFailed, err
 	}

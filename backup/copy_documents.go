@@ -35,7 +35,9 @@ func (c *copier) copyDocuments(ctx context.Context, out *Copied) error {
 					continue
 				}
 			}
-			keys = append(keys, info.Key)
+			if !c.o.From.Trust().IsDismissed(info.Key) {
+				keys = append(keys, info.Key)
+			}
 		}
 	}
 	for _, key := range keys {

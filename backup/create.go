@@ -91,6 +91,9 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 
 // attempt reads the history, takes a snapshot and stores it.
 func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error) {
+	if err := o.Repo.Trust().CheckOwnKey(); err != nil {
+		return nil, err
+	}
 	past, err := o.prepare(ctx)
 	if err != nil {
 		return nil, err

@@ -213,7 +213,8 @@ func TestUnverifiedRevocations(t *testing.T) {
 				byFlag, _ := s.choose(flagged, point.Point{})
 				deciding := s.laptop(s.st)
 				repotest.PutRaw(t, s.st, "main/signers/00009999.json", []byte("unseen"))
-				if err := deciding.Signers().Dismiss(t.Context(), s.code.Signer); fail.ExitCode(err) != fail.Unsafe {
+				err := deciding.Signers().Dismiss(t.Context(), s.code.Signer)
+				if fail.ExitCode(err) != fail.Unsafe {
 					t.Fatalf("a decision about a list that nobody has seen: %v", err)
 				}
 				s.must(s.laptop(s.st).Signers().Dismiss(t.Context(), s.code.Signer))

@@ -148,6 +148,11 @@ func (l *locator) siftSegments() {
 	c := *l.catalog
 	c.Segments = kept
 	l.catalog = &c
+	if first := l.refused[0].signed; isRevoked(first) {
+		l.notes = append(l.notes, fmt.Sprintf("%s of the change log ignored, such as those of the revoked %s",
+			term.Counted(len(l.refused)+l.inventory.Omitted, "segment", "segments"), first.Host))
+		return
+	}
 	l.notes = append(l.notes, hint.F("%s of the change log ignored, not signed by a trusted host, such as %s; --trust \"HOST KEY\" adds a host; run `{steward config show}` there to see its key",
 		term.Counted(len(l.refused)+l.inventory.Omitted, "segment", "segments"), l.refused[0].Key).String())
 }

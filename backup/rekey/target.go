@@ -99,8 +99,9 @@ func (r *run) copyDocuments(ctx context.Context) error {
 	for _, prefix := range []string{"successors/", "signers/"} {
 		for info, err := range r.From.Store().List(ctx, prefix, "") {
 			// Adopted objects get new bytes, and signatures of their own.
-			if err == nil && !strings.HasPrefix(info.Key, string(adoption.Snapshots)) &&
-				!strings.HasPrefix(info.Key, string(adoption.Segments)) {
+			isAdoption := strings.HasPrefix(info.Key, string(adoption.Snapshots)) ||
+				strings.HasPrefix(info.Key, string(adoption.Segments))
+			if err == nil && !isAdoption && !r.From.Trust().IsDismissed(info.Key) {
 				err = r.copyDocument(ctx, info.Key)
 			}
 			if err != nil {

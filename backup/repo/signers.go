@@ -45,8 +45,8 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 	var hosts []trust.Pin
 	var failed error
 	var wg sync.WaitGroup
-	wg.Go(func() { hosts, failed = roster.Hosts(ctx, main.docs) }) // every command waits for both
-	s, err := l.read(ctx)                                          // if the store is unreachable, it still has the remembered lists
+	wg.Go(func() { hosts, failed = roster.Hosts(ctx, main.docs) })
+	s, err := l.read(ctx) // if the store is unreachable, it still has the remembered lists
 	wg.Wait()
 	for _, pin := range hosts {
 		// A master that is missing from the roster may have the best backup, so it is refused, not ignored.
@@ -79,7 +79,15 @@ func (l signersLists) applyRevocations(ctx context.Context, s *storedLists, isRe
 	if !isRead {
 		return
 	}
-	ring.SetUnverified(fmt.Sprint(l.docs.Store, store.ReadsOldest(l.docs.Store)), s.unverified())
+	var dismissed []string
+	sums := s.decided().Dismissed
+	for _, d := range s.lists {
+		if slices.Contains(sums, d.sum) {
+			dismissed = append(dismissed, signersKey(d.serial))
+		}
+	}
+	repository := fmt.Sprint(l.docs.Store, store.ReadsOldest(l.docs.Store))
+	ring.SetUnverified(repository, s.unverified(), dismissed...)
 	for _, by := range remembered {
 		if newest := s.newest(by); newest != nil && !newest.isRemembered {
 			l.remember(by, newest.doc)

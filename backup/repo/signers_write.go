@@ -114,7 +114,10 @@ func (l signersLists) writeList(ctx context.Context, s *storedLists, list *trust
 	if err := list.Validate(); err != nil {
 		return err
 	}
-	doc, err := l.write(ctx, list.Serial, signersFormat, list, by)
+	doc, err := sealed.Seal("signers", signersFormat, list)
+	if err == nil {
+		doc, err = l.write(ctx, list.Serial, doc, by)
+	}
 	if err == nil {
 		l.remember(l.open(ctx, doc).by, doc)
 	}
@@ -123,17 +126,17 @@ func (l signersLists) writeList(ctx context.Context, s *storedLists, list *trust
 
 func (l signersLists) writeDecision(ctx context.Context, s *storedLists, d decision, by *trust.Signer) error {
 	d.Serial = s.nextSerial()
-	_, err := l.write(ctx, d.Serial, decisionFormat, d, by)
+	doc, err := sealed.Seal("signers", decisionFormat, d)
+	if err == nil {
+		_, err = l.write(ctx, d.Serial, doc, by)
+	}
 	return err
 }
 
-func (l signersLists) write(ctx context.Context, serial, format int, v any, by *trust.Signer,
-) ([]byte, error) {
+// write returns the signed document.
+func (l signersLists) write(ctx context.Context, serial int, doc []byte, by *trust.Signer) ([]byte, error) {
 	key := signersKey(serial)
-	doc, err := sealed.Seal("signers", format, v)
-	if err == nil {
-		doc, err = l.docs.Sign(key, doc, by)
-	}
+	doc, err := l.docs.Sign(key, doc, by)
 	if err == nil {
 		_, err = l.docs.Write(ctx, key, doc, store.PutOptions{IfAbsent: true})
 	}

@@ -2,6 +2,7 @@ package trust
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
 
@@ -49,14 +51,26 @@ func (u Unverified) Confirmation() hint.Text {
 		u.Since.UTC().Format(time.RFC3339))
 }
 
-// SetUnverified replaces the unverified revocations of one repository. Copies share a ring.
-func (r *Ring) SetUnverified(repository string, all []Unverified) {
+// SetUnverified replaces the unverified revocations of one repository, and the keys of its dismissed lists.
+// Copies share a ring.
+func (r *Ring) SetUnverified(repository string, all []Unverified, dismissed ...string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.unverified == nil {
-		r.unverified = map[string][]Unverified{}
+		r.unverified, r.dismissed = map[string][]Unverified{}, map[string][]string{}
 	}
-	r.unverified[repository] = all
+	r.unverified[repository], r.dismissed[repository] = all, dismissed
+}
+
+// IsDismissed reports whether a person has rejected the list with a key. It is then no damage either.
+func (p *Policy) IsDismissed(key string) bool {
+	if p == nil {
+		return false
+	}
+	p.Ring.mu.RLock()
+	defer p.Ring.mu.RUnlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.Ring.dismissed)),
+		func(keys []string) bool { return slices.Contains(keys, key) })
 }
 
 // Unverified returns the revocations that a person has yet to decide about: those that are not dismissed,
@@ -149,6 +163,21 @@ func (r *Ring) isEarlier(p Pinned, text []byte) bool {
 	return slices.ContainsFunc(sets, func(e *earlier) bool {
 		return e.key == p.Key && !e.until.After(p.Revoked) && e.digests()[DigestOf(text)]
 	})
+}
+
+// CheckOwnKey refuses if this machine's key is revoked: nobody would restore what it stores.
+func (p *Policy) CheckOwnKey() error {
+	if p == nil || !p.Ring.isOwnRevoked() {
+		return nil
+	}
+	return fail.Refused(errors.New("this machine's signing key is revoked"),
+		hint.F("once it is clean, rename the file that trust.key_file names; then: {steward setup --join}"))
+}
+
+func (r *Ring) isOwnRevoked() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return !r.keys[r.own].Revoked.IsZero()
 }
 
 // IsMaster reports whether pins, a list or the roster name this machine's key as a host's.

@@ -63,6 +63,7 @@ type Ring struct {
 	own       Key // zero until this machine has one
 
 	unverified map[string][]Unverified // by repository
+	dismissed  map[string][]string     // likewise
 	earlier    map[string]*earlier     // by name
 }
 
@@ -115,12 +116,7 @@ func (r *Ring) AddOwn(p Pin) {
 }
 
 // sharesOwn reports whether pins, a list or the roster name the key of AddOwn as a host's.
-func (r *Ring) sharesOwn() bool {
-	r.mu.RLock()
-	own := r.own
-	r.mu.RUnlock()
-	return r.IsMaster() && !r.Revoked(own)
-}
+func (r *Ring) sharesOwn() bool { return r.IsMaster() && !r.isOwnRevoked() }
 
 // IsOwn reports whether a key is that of AddOwn.
 func (r *Ring) IsOwn(k Key) bool {

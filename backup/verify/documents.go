@@ -86,7 +86,8 @@ func documentKeys(ctx context.Context, r *repo.Repo, marks bool) ([]string, erro
 				strings.HasPrefix(info.Key, "coordination/verified/") &&
 					!strings.HasPrefix(info.Key, verifiedChanges)
 			data := strings.HasPrefix(info.Key, "kits/") && !strings.HasSuffix(info.Key, ".json")
-			if strings.HasPrefix(info.Key, probePrefix) || mark && !marks || data {
+			if strings.HasPrefix(info.Key, probePrefix) || mark && !marks || data ||
+				r.Trust().IsDismissed(info.Key) {
 				continue
 			}
 			keys = append(keys, info.Key)

@@ -98,7 +98,7 @@ func TestQuestionAboutARevocation(t *testing.T) {
 	if screen := on("b").answers("1", "keys", "apply", "key"); !strings.Contains(screen, "1\nfrom revision 1") {
 		t.Error("the undo does not use the point that was chosen")
 	}
-	on("b").shows(`if that is true: revision 1 `, "keys", "get", "key")
+	on("b").shows(`(?s)warning: a revocation needs a decision.*\nlater\n`, "keys", "get", "key")
 	const refusal = "nothing was changed\nhint: answer with a number from 1 to 2\n"
 	if !strings.HasSuffix(on("b").answers("3", append(restore, dir+"/none")...), refusal) {
 		t.Errorf("the screen above does not end with %q", refusal)

@@ -20,7 +20,7 @@ import (
 var computedKinds = map[string]string{
 	"backup/repo/marks/history.go":     `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
 	"backup/repo/sealed/board.go":      `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
-	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users)Kind += "([a-z-]+)"`,
+	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users|compared)Kind += "([a-z-]+)"`,
 }
 
 // inCompat are the formats that need a break, a copy or a long log. integration/compat has them: in the
@@ -31,7 +31,7 @@ var inCompat = []string{
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
-var unreleased = []string{"users/1"}
+var unreleased = []string{"users/1", "compared/1", "signers/3", "signers/4"}
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{

@@ -104,6 +104,8 @@ type Backup struct {
 	CAKeys []string
 	// Unverified describes the revocations that nobody has confirmed or dismissed.
 	Unverified []string
+	// Revoked are the hosts that have no key left.
+	Revoked []string
 	// ExampleKeys are the fields of the configuration that have a key of an example.
 	ExampleKeys []string
 	// Unprotected are the machine's other etcds that no configured cluster backs up.

@@ -60,10 +60,15 @@ func (b backupJudge) judgeDaemons() {
 		if slices.ContainsFunc(hosts, b.isMember) { // the others have been removed or moved
 			hosts = slices.DeleteFunc(hosts, func(host string) bool { return !b.isMember(host) })
 		}
-		b.add(Info, "daemon-none", 0, draft{
+		f := draft{
 			Text: "no stewardd runs on " + who, Evidence: "backups depend on " + strings.Join(hosts, ", "),
 			Next: hint.F("there: %s", join),
-		})
+		}
+		if i := slices.IndexFunc(b.Revoked, b.isMember); i >= 0 {
+			f.Next = hint.F("%s is revoked, so type no secret there; reinstall it, then: {steward recover}",
+				b.Revoked[i]).Elsewhere()
+		}
+		b.add(Info, "daemon-none", 0, f)
 	}
 }
 

@@ -80,7 +80,7 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	}
 	b.ExampleKeys, aside.Of(b).Credentials = config.ExampleKeys(k.Config), config.Credentials(k.Config)
 	b.UntrustedKey, b.Spooled = k.untrustedKey(rd), k.spooledBeyond(c)
-	k.addSecrets(b, r.Trust())
+	k.addTrust(b, r.Trust())
 	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
 	if name := k.masterName(); !k.Config.Encryption.None && !slices.Contains(b.Kits, name) {
 		b.WithoutKit = name

@@ -1,6 +1,8 @@
 package checkup
 
 import (
+	"slices"
+
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/membership/health"
@@ -30,10 +32,17 @@ func (k *Checkup) untrustedKey(r reader) *health.UntrustedKey {
 	}
 }
 
-// addSecrets adds the revocations that await a decision, and the identity that setup has left on this master.
-func (k *Checkup) addSecrets(b *health.Backup, p *trust.Policy) {
+// addTrust adds the revocations, and the identity that setup has left on this master.
+func (k *Checkup) addTrust(b *health.Backup, p *trust.Policy) {
 	for _, u := range p.Unverified() {
 		b.Unverified = append(b.Unverified, u.String())
+	}
+	pins := p.Pins()
+	for _, pin := range pins {
+		isLeft := func(o trust.Pinned) bool { return o.Host == pin.Host && o.Revoked.IsZero() }
+		if !slices.ContainsFunc(pins, isLeft) {
+			b.Revoked = append(b.Revoked, pin.Host)
+		}
 	}
 	if k.StateDir == "" || k.Config.Trust.RosterKey == "" || k.masterName() == "" {
 		return

@@ -161,6 +161,9 @@ func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.T
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
 		verified := screen.LastVerified(screen.WithDrills(b, l.Drills), h.Confirmation(b.ID), now)
+		if b.Signed.State == trust.Revoked {
+			verified = "REVOKED"
+		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
 			keys, b.EtcdVersion, timeline, verified, b.Signed, locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
 	}

@@ -11,8 +11,10 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -26,7 +28,8 @@ func trustListCommand() *command.Spec {
 		Summary: "list the hosts whose signatures count, and unknown signers",
 		Help: `Hosts are trusted by the configuration (trust.hosts, trust.verifiers) or by the
 list of allowed signers in the store, which an operator signs. Keys that signed one of the newest
-backups without being trusted are "unknown".`,
+backups without being trusted are "unknown". A key is "old" if its host has joined again with
+another, and "disputed" if an unverified revocation names it.`,
 		Examples: []string{"steward backup trust list"},
 		Uses:     command.Store,
 		Run:      trustList,
@@ -56,10 +59,12 @@ func trustList(ctx context.Context, s *command.Session) error {
 	}
 	all := known.all
 	defer known.adviseOnUnverified()
+	joined, _ := roster.Hosts(ctx, known.repo.Documents()) // they only choose a label
+	earlier := provision.SortHosts(ctx, known.repo, joined).Earlier
 	if err := s.Answer(all, func(p *term.Page) {
 		t := term.NewTable("host", "key", "signs", "state")
 		for _, signer := range all {
-			t.Row(signer.Host, signer.Key, signsWhat(signer), signerState(signer))
+			t.Row(signer.Host, signer.Key, signsWhat(signer), signerState(signer, earlier))
 		}
 		p.Table(t)
 	}); err != nil || s.JSON() {
@@ -97,7 +102,7 @@ func signsWhat(s backup.Signer) string {
 	return strings.Join(what, ", ")
 }
 
-func signerState(s backup.Signer) string {
+func signerState(s backup.Signer, earlier []trust.Pin) string {
 	switch {
 	case !s.Unverified.IsZero():
 		return "disputed"
@@ -105,6 +110,8 @@ func signerState(s backup.Signer) string {
 		return "revoked " + s.Revoked.UTC().Format(time.DateOnly)
 	case s.Claimed:
 		return "unknown"
+	case slices.Contains(earlier, s.Pin):
+		return "trusted, old"
 	}
 	return "trusted"
 }

@@ -76,6 +76,7 @@ func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) (err e
 	}
 	if old.IsRevokedBy(since) {
 		s.Note("nothing to change: %s is revoked since %s", old.Host, term.Time(old.Revoked))
+		known.adviseOnUnverified()
 		return nil
 	}
 	by, err := o.signer(ctx, known)
@@ -163,7 +164,14 @@ func (o *trustRevokeOptions) revoke(ctx context.Context, s *signers, pin trust.P
 	case err != nil:
 		return err
 	case isVerified:
-		s.Note("%s is revoked: objects that the store received after %s are ignored", pin.Host, term.Time(since))
+		s.Note("this key of %s is revoked: objects that the store received after %s are ignored", pin.Host,
+			term.Time(since))
+		if s.Given(&o.since) {
+			s.Note("that can leave a gap in the change log; to end it, type on a sound master: %s",
+				hint.F("{steward backup create}").Elsewhere())
+		}
+		p.Ring.Revoke(pin.Key, since)
+		s.adviseOnUnverified() // another list may name an earlier time
 		return nil
 	}
 	s.Warn("the revocation of %s is unverified: restores ask about it, but its backups still count", pin.Host)
@@ -176,7 +184,7 @@ func (o *trustRevokeOptions) revoke(ctx context.Context, s *signers, pin trust.P
 
 func withAuthority(p *trust.Policy) string {
 	if p.RosterKey != (trust.Key{}) {
-		return "type this with the join code"
+		return "type this at a terminal, or with --join-code-file"
 	}
 	return "type this where the operator's key is, off the masters"
 }

@@ -74,7 +74,7 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 	if _, isOlder := errors.AsType[*restorepoint.OlderUsersError](err); isOlder {
 		next = adviseOlderUsers(m.etcd.name, c.Action)
 	}
-	if _, isRevoked := errors.AsType[*restorepoint.RevokedError](err); isRevoked && c.Action != incident.Clone {
+	if _, isOpen := errors.AsType[*restorepoint.RevokedError](err); isOpen && c.Action != incident.Clone {
 		next = hint.F("to choose: %s", shell().Recover(m.etcd.name))
 	}
 	if c.Action == incident.Restore {
