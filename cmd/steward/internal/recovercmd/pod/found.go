@@ -85,6 +85,10 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if now := m.etcd.readRequest(); now != nil && (asked == nil || !now.At.Equal(asked.At)) {
+		m.retryAt = time.Time{} // a person has answered during this attempt
+		return m.restoreFailure
+	}
 	return cmp.Or(m.etcd.dropRequest(), m.restoreFailure)
 }
 

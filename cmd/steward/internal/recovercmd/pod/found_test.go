@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -37,6 +38,28 @@ func TestFailedRestoreRests(t *testing.T) {
 			t.Errorf("%d attempts in ten minutes, want 4", attempts)
 		}
 	})
+}
+
+// TestFailedRestoreKeepsNewRequest: a person answers while the member is trying again without that answer.
+func TestFailedRestoreKeepsNewRequest(t *testing.T) {
+	e := &etcd{dir: t.TempDir()}
+	run := func(context.Context, command.Env, []string) (err error) {
+		if e.readRequest() == nil {
+			err = e.writeRequest(request{At: time.Now().UTC(), Action: incident.Restore})
+		}
+		return cmp.Or(err, errors.New("the users are older"))
+	}
+	call, err := command.NewTree(Command(run), command.Env{Stderr: io.Discard}).Parse()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, isKept := range []bool{true, false} { // the second attempt is the one that was asked for
+		m := &member{Call: call, options: &options{run: run}, etcd: e}
+		err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, e.readRequest())
+		if (e.readRequest() != nil) != isKept {
+			t.Fatalf("keeping the request should be %v: %v", isKept, err)
+		}
+	}
 }
 
 // TestWinner: a store that cannot be read does not lose against the disk.
