@@ -30,9 +30,6 @@ func TestNextExists(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range command.FindAllStringSubmatch(string(text), -1) {
-			if m[1] == "has" { // a sentence about the program
-				continue
-			}
 			n++
 			c := root.Find(m[1])
 			if c == nil || len(c.Commands) > 0 && c.Find(m[2]) == nil {

@@ -146,7 +146,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("installer-ca-key"),
 	// info, only for root: A restore would refuse this machine's layout.
 	row("restore-refused"),
-	// info: steward has set aside data or files on this machine. The finding says when each can go.
+	// info: Commands have set aside data or files on this machine. The finding says when each can go.
 	row(SetAside, trait.PerHost),
 	// critical: The store holds no good backup.
 	row(BackupMissing, trait.OfBackups, trait.OwnAlert),

@@ -53,7 +53,7 @@ func (j *judge) setAside() {
 			lines = append(lines, k.Path+" "+when)
 		}
 		d := draft{
-			Text: "steward has set aside " + s.what, Evidence: strings.Join(lines, "; "),
+			Text: "earlier commands have set aside " + s.what, Evidence: strings.Join(lines, "; "),
 			Next: hint.Plain("keep it until then"),
 		}
 		if due != nil {
