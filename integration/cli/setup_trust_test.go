@@ -26,7 +26,7 @@ func TestSetupLeavesNoFalseTrust(t *testing.T) {
 	wantShell(t, m, 0, "changed", "mv /var/lib/steward/signing-key /root/first-key; "+
 		code+"steward setup --join --code-file - --yes")
 	const revoke = "steward backup trust revoke --yes --join-code-file - 2>&1 "
-	wantShell(t, m, 4, "has 2 keys", code+revoke+"m1")
+	wantShell(t, m, 4, `(?s)has 2 keys.*revoke m1 KEY`, code+revoke+"m1")
 	wantShell(t, m, 0, "m1 is revoked", code+revoke+old)
 	wantShell(t, m, 0, "Join code: ", "steward setup --new-code --yes")
 	wantShell(t, m, 0, regexp.QuoteMeta(old[3:])+" .* revoked", "steward backup trust list")

@@ -89,7 +89,7 @@ func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) (err e
 	return o.revoke(ctx, known, old.Pin, since, by)
 }
 
-// toRevoke returns the key that the arguments name. Among several, those that are revoked already yield.
+// toRevoke returns the key that the arguments name. Among several it proposes none: a revocation is final.
 func (s *signers) toRevoke(a []string, since time.Time) (backup.Signer, error) {
 	all := slices.DeleteFunc(slices.Clone(s.all), func(k backup.Signer) bool {
 		return k.Claimed || k.Host != a[0] || len(a) == 2 && k.Key.String() != a[1]
@@ -103,8 +103,8 @@ func (s *signers) toRevoke(a []string, since time.Time) (backup.Signer, error) {
 		return all[0], nil
 	case len(all) > 1: // the one that is left may be the key of a successor with the same name
 		return backup.Signer{}, fail.Refused(fmt.Errorf("host %s has %d keys", a[0], len(all)),
-			hint.F("name the one to revoke, as in {steward backup trust revoke %s %s}; see {steward backup trust list}",
-				a[0], left[0].Key))
+			hint.F("find the one to revoke with {steward backup trust list}; then: {steward backup trust revoke %s KEY}",
+				a[0]))
 	}
 	return left[0], nil
 }
