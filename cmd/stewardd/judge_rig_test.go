@@ -124,6 +124,19 @@ func (s *site) startDaemon() {
 // steward runs a command that must exit with a code, and returns its output.
 func (s *site) steward(code int, args string) string {
 	s.t.Helper()
+	stdout, _ := s.outputs(code, args)
+	return stdout
+}
+
+// screen is steward, followed by the standard error.
+func (s *site) screen(code int, args string) string {
+	s.t.Helper()
+	stdout, stderr := s.outputs(code, args)
+	return stdout + stderr
+}
+
+func (s *site) outputs(code int, args string) (string, string) {
+	s.t.Helper()
 	program := lab.Built("steward")
 	if _, err := os.Stat(program); err != nil {
 		lab.Unavailable(s.t, "steward is not built", "make build")
@@ -136,7 +149,7 @@ func (s *site) steward(code int, args string) string {
 	if cmd.ProcessState.ExitCode() != code {
 		s.t.Fatalf("steward %s: %v, want exit code %d\n%s%s", args, err, code, out, &stderr)
 	}
-	return string(out)
+	return string(out), stderr.String()
 }
 
 // compare returns an error unless the findings about backups are those of the fault. A failing job is left

@@ -20,6 +20,8 @@ type Backup struct {
 	Store      string
 	Err        error // why the store or its repository cannot be read
 	Hint       string
+	// Outage is nil unless the store fails this machine's stewardd.
+	Outage *Outage
 	// Read is when the store was read for the fields below; zero: just now, or never if Err is set.
 	Read time.Time
 
@@ -164,20 +166,15 @@ func (b backupJudge) judgeAll() {
 		})
 		return
 	}
-	b.judgeRecorder()
-	b.judgeSpool()
-	if b.Err != nil {
-		b.add(Warning, "backup-store", 0, draft{
-			Text:     "the backups cannot be read",
-			Evidence: b.Err.Error(), Next: hint.Parse(b.Hint).Or(hint.F("{steward backup list}")),
-			NotReady: "store: " + b.Err.Error(),
-		})
-		if b.Read.IsZero() {
-			return
-		}
-	}
+	isUnread := b.Err != nil && b.Read.IsZero()
 	b.MaxAge, b.Lag = cmp.Or(max(b.MaxAge, 0), 12*time.Hour), cmp.Or(max(b.Lag, 0), 5*time.Minute)
 	b.VerifiedMaxAge, b.Read = cmp.Or(max(b.VerifiedMaxAge, 0), 48*time.Hour), cmp.Or(b.Read, b.Now)
+	b.judgeStore()
+	b.judgeRecorder()
+	b.judgeSpool()
+	if isUnread {
+		return
+	}
 	for _, f := range []func(){
 		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
 		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,

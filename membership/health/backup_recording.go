@@ -30,7 +30,7 @@ type Recorder struct {
 	Unreached string `json:"unreached,omitempty"`
 }
 
-const notRecorded = "changes are not being recorded: what happens now could be lost"
+const recordLag Kind = "record-lag"
 
 // judgeRecorder needs no store, so it also works while that is unreachable.
 func (b backupJudge) judgeRecorder() {
@@ -51,9 +51,9 @@ func (b backupJudge) judgeRecorder() {
 		reasons = append(reasons, r.Stopped)
 	}
 	if why := strings.Join(reasons, "; "); why != "" {
-		b.add(Warning, "record-lag", 0, draft{
-			Text: notRecorded, Evidence: why, Next: hint.F("on the masters: {journalctl -u stewardd}"),
-			NotReady: "changes: " + why,
+		b.add(Warning, recordLag, 0, draft{
+			Text: b.notRecordedSince(r.Through), Evidence: why, NotReady: "changes: " + why,
+			Next: hint.F("on the masters: {journalctl -u stewardd}"),
 		})
 	}
 	if r.Unreached != "" {
@@ -75,8 +75,9 @@ func (b backupJudge) judgeLag() {
 		slices.ContainsFunc(b.Daemons, func(d Daemon) bool { return d.Records }) {
 		return // its first flush is not due yet
 	}
-	b.add(Warning, "record-lag", 0, draft{
-		Text: notRecorded, Evidence: evidence, Next: hint.F("on the masters: {systemctl status stewardd}"),
+	b.add(Warning, recordLag, 0, draft{
+		Text: b.notRecordedSince(b.Through), Evidence: evidence,
+		Next: hint.F("on the masters: {systemctl status stewardd}"),
 	})
 }
 

@@ -157,6 +157,7 @@ func Examine(in Input) (r Report) {
 	}
 	j.faults()
 	j.uniteCauses()
+	j.uniteUnstored()
 	j.setAside()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(order(a.Kind), order(b.Kind)),

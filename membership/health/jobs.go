@@ -25,6 +25,17 @@ var jobNext = map[string]hint.Text{
 	"found-wanting": hint.F("{steward backup verify --all}"),
 }
 
+// causeJob and a reason are the cause of all jobs that fail for that reason.
+const causeJob = "job: "
+
+// cause returns "" for a reason that can stand for different errors.
+func (f FailingJob) cause() Cause {
+	if f.Reason == "other" || f.Reason == "refused" || f.Reason == "found-wanting" {
+		return ""
+	}
+	return Cause(causeJob + f.Reason)
+}
+
 // jobs judges the masters' daemons by their own reports: the success of others hides a failure on one.
 func (j *judge) jobs() {
 	for _, f := range j.Jobs {
@@ -32,6 +43,7 @@ func (j *judge) jobs() {
 			Member: f.Host, Text: fmt.Sprintf("stewardd's job %s fails there (%s)", f.Job, f.Reason),
 			Evidence: fmt.Sprintf("since %s: %s", f.Since.UTC().Format(time.RFC3339), f.Error),
 			Next:     jobNext[f.Reason].Or(hint.F("on its host, check the log: {journalctl -u stewardd}")),
+			Cause:    f.cause(),
 		})
 	}
 }

@@ -129,6 +129,7 @@ func (c recording) runOnce(loop context.Context) error {
 	defer stop(nil)
 	go func() { ended <- r.Run(running) }()
 	var marked time.Time
+	isRefused := false
 	for hung := (<-chan time.Time)(nil); ; {
 		select {
 		case err = <-ended:
@@ -143,6 +144,10 @@ func (c recording) runOnce(loop context.Context) error {
 		c.pulse.beat(c.id("changes"))
 		s := c.changes.status()
 		c.markBegun(s.State)
+		if s.UploadProblem != "" && !isRefused {
+			c.requestObserve()
+		}
+		isRefused = s.UploadProblem != ""
 		stray := c.stray.Swap(false)
 		if stray && s.State == record.Recording { // a recorder reads the history only at its start
 			stop(lineage.ErrStray)

@@ -31,6 +31,7 @@ type changesState struct {
 	lastGap  time.Time // seen by this daemon
 	demanded map[record.SignalKind]uint64
 	lag      lagCount
+	uploaded time.Time       // when this daemon last stored a segment
 	mark     *marks.Recorded // as it was last read
 	markRead time.Time
 	broken   string // why the end of the log cannot be restored
@@ -117,6 +118,7 @@ func (c *changesState) countStored(_ object.Segment, lag time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lag.add(lag)
+	c.uploaded = time.Now()
 }
 
 // proveAfter requests one proof for a snapshot, if this daemon records. A snapshot from before the daemon's

@@ -164,6 +164,7 @@ func (c *cluster) run(loop, work context.Context) {
 	c.state.keepRenewal(c.name, c.cfg.Renew.Enabled)
 	c.state.keepHealing(c.name, c.cfg.Heal.Enabled, c.channels.after)
 	c.state.keepCopies(c.copies)
+	c.state.keepStore(c.shown.config.Store)
 	c.state.keepPlace(checkup.PlaceOf(c.cfg))
 	c.state.standby.configure(c.cfg.StandbyDir())
 	c.disk = disklimit.New(int64(c.limits.Disk))

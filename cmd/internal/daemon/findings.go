@@ -18,7 +18,7 @@ import (
 func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	in := health.Input{Now: now, Standby: c.standby.current()}
 	recorder, failing := c.recorderFacts(), status.FailingJobs(c.outcomes())
-	open := c.shown.openPlan()
+	open, outage := c.shown.openPlan(), c.outage()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	in.Place = c.place
@@ -32,7 +32,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 		}
 		b.MaxAge, b.Spooled = cmp.Or(c.maxAge, b.MaxAge), "" // the recorder reports its own lag
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)
-		aside.Of(&b).Plan = open
+		aside.Of(&b).Plan, b.Outage = open, outage
 		in.Backup = &b
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.copies)) {

@@ -158,6 +158,9 @@ func (c *cluster) readMark(ctx context.Context, in *repo.Repo, last marks.Record
 	switch {
 	case err != nil:
 		c.log.Debug("recorder mark not readable", "error", err)
+		if !last.Time.IsZero() && c.state.storeWorks() { // a waiting daemon has no uploads that could fail
+			c.requestObserve()
+		}
 	case ok:
 		c.changes.setMark(mark)
 	}

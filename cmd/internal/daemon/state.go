@@ -44,7 +44,8 @@ type clusterState struct {
 	maxAge       time.Duration    // limit for the newest backup; 0 if this daemon takes no snapshots
 	storeErr     error            // of the last attempt
 	seen         bool             // the store was read
-	firstErr     time.Time        // when an attempt to read the store first failed
+	firstErr     time.Time        // since when every attempt to read the store has failed
+	store        string           // as it is configured
 	held         holding
 	logged       tracker // the findings about backups
 	pause        pauseState
@@ -183,6 +184,18 @@ func (c *clusterState) storeFailed(err error) bool {
 	return news
 }
 
+func (c *clusterState) keepStore(configured string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.store = configured
+}
+
+func (c *clusterState) configuredStore() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.store
+}
+
 // storeWorks reports whether the last attempt could read the store.
 func (c *clusterState) storeWorks() bool {
 	c.mu.Lock()
@@ -195,7 +208,7 @@ func (c *clusterState) storeAnswered(h holding) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	news := c.storeErr != nil || !c.seen
-	c.storeErr, c.seen, c.held = nil, true, h
+	c.storeErr, c.firstErr, c.seen, c.held = nil, time.Time{}, true, h
 	return news
 }
 

@@ -122,7 +122,7 @@ func (k *Checkup) AddDaemon(b *health.Backup, own *status.Document) {
 	}
 	b.Spooled = "" // a running recorder reports its own lag
 	c := own.Cluster(k.Cluster.Name)
-	if c == nil || c.Store != b.Store { // --store can name another one
+	if c == nil || c.Store != b.Store && c.ConfiguredStore != k.Config.Store { // --store can name another one
 		return
 	}
 	var jobs []string
@@ -130,6 +130,7 @@ func (k *Checkup) AddDaemon(b *health.Backup, own *status.Document) {
 		jobs = append(jobs, j.Name)
 	}
 	SetRunning(b, own.Host, jobs, c.Recorder)
+	b.Outage = c.Outage
 }
 
 // SetRunning replaces the report of a daemon that is known to run: it may not have stored one yet.

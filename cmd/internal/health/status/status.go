@@ -36,6 +36,9 @@ type Cluster struct {
 	// Store is empty until it was read. Findings are those about its backups.
 	Store    string           `json:"store,omitempty"`
 	Findings []health.Finding `json:"findings,omitempty"`
+	// ConfiguredStore is as the configuration has it. Outage is nil unless that store fails.
+	ConfiguredStore string         `json:"configured_store,omitempty"`
+	Outage          *health.Outage `json:"outage,omitempty"`
 	// Recorder is nil if the daemon keeps no change log.
 	Recorder *health.Recorder `json:"recorder,omitempty"`
 	// View is the last survey of the members; nil before the first.

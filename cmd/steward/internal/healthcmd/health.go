@@ -108,11 +108,11 @@ func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 	return k, err
 }
 
-// tally counts the findings by severity.
+// tally counts the causes by severity.
 func tally(findings []health.Finding) string {
 	n := map[health.Severity]int{}
-	for _, f := range findings {
-		n[f.Severity]++
+	for _, group := range screen.ByCause(findings) {
+		n[health.Worst(group)]++
 	}
 	var all []string
 	if c := n[health.Critical]; c > 0 {
@@ -220,7 +220,11 @@ func (r healthReport) printReport(p *term.Page, now time.Time) {
 
 // causeFirst moves the finding that explains others to the top. JSON keeps the order of the kinds.
 func causeFirst(findings []health.Finding) []health.Finding {
+	unstored, isUnstored := health.Unstored(findings)
 	i := slices.IndexFunc(findings, func(f health.Finding) bool {
+		if isUnstored {
+			return f.Kind == unstored.Kind && f.Text == unstored.Text
+		}
 		isFault := f.Kind == "member-fault" || (f.Kind == "slow-fsync" && f.MemberID == "")
 		return isFault && f.Cause == health.CauseObstacle
 	})
@@ -232,6 +236,10 @@ func causeFirst(findings []health.Finding) []health.Finding {
 
 // printState shows what comes before the findings.
 func (r healthReport) printState(p *term.Page, now time.Time) {
+	if f, ok := health.Unstored(r.Findings); ok {
+		p.Line("%s%s.", strings.ToUpper(f.Text[:1]), f.Text[1:])
+		p.Line("")
+	}
 	id := ""
 	if r.ClusterID != "" {
 		id = " (" + r.ClusterID + ")"

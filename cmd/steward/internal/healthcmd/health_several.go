@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
@@ -153,6 +154,9 @@ func (all examinations) answer(s *command.Session) error {
 		return command.Answered(unanswered)
 	case whole.Verdict == health.Info:
 		return nil
+	}
+	if f, ok := health.Unstored(findings); ok {
+		return command.Wanting(hint.F("%s; %s", f.Text, hint.Behind(&f, f.Next)), "%s", tally(findings))
 	}
 	worst := slices.IndexFunc(findings, func(f health.Finding) bool { return f.Severity == whole.Verdict })
 	return command.Wanting(findings[worst].Next, "%s", tally(findings))

@@ -110,7 +110,7 @@ func addCauses(in *health.Input, f incident.Master, lead *incident.Cause) {
 	here := aside.Of(in)
 	// For a split brain or expired certificates, health has compared more than one machine can show.
 	isExplained := slices.ContainsFunc(f.Findings, func(found health.Finding) bool {
-		return found.Cause != "" && found.Cause != health.CauseObstacle
+		return found.Cause != "" && found.Cause != health.CauseObstacle && !found.Kind.OfBackups()
 	})
 	isKnown := lead == nil || lead.ID == diagnosis.Forced || isExplained ||
 		(in.Obstacle != nil && in.Obstacle.Text == lead.Text)

@@ -26,21 +26,31 @@ func FindingTitle(f health.Finding) string {
 
 // PrintFindings prints findings, each after an empty line. Those with one cause share the block of the first.
 func PrintFindings(p *term.Page, all []health.Finding) {
-	for i, f := range all {
-		sameCause := func(other health.Finding) bool { return causeOf(f) != "" && causeOf(other) == causeOf(f) }
-		if slices.ContainsFunc(all[:i], sameCause) {
-			continue
-		}
+	for _, group := range ByCause(all) {
+		f := group[0]
+		f.Severity = health.Worst(group)
 		p.Line("")
 		p.Line("%s", FindingTitle(f))
 		printEvidence(p, f)
-		for _, other := range all[i+1:] {
-			if sameCause(other) {
+		for _, other := range group[1:] {
+			if p.Wide || other.Cause != health.CauseUnstored || other.Kind != "job-failing" {
 				printSymptom(p, other)
 			}
 		}
 		PrintNext(p, hint.Behind(&f, f.Next))
 	}
+}
+
+// ByCause groups the findings that have one cause, and keeps their order.
+func ByCause(all []health.Finding) (groups [][]health.Finding) {
+	for _, f := range all {
+		i := slices.IndexFunc(groups, func(g []health.Finding) bool { return causeOf(g[0]) == causeOf(f) })
+		if i < 0 || causeOf(f) == "" {
+			i, groups = len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], f)
+	}
+	return groups
 }
 
 const slowDisk = "slow disk"

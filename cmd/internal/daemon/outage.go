@@ -1,0 +1,44 @@
+package daemon
+
+import (
+	"slices"
+	"time"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+// outage returns nil unless the store fails, and nothing is known to have reached it since it began to. A
+// listing can fail while uploads work.
+func (c *clusterState) outage() *health.Outage {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.storeErr == nil {
+		return nil
+	}
+	known := []time.Time{c.held.backup.Newest, c.held.backup.Through}
+	if c.changes != nil {
+		known = append(known, c.changes.lastStored())
+	}
+	o := &health.Outage{
+		Since: slices.MaxFunc(known, time.Time.Compare).UTC(), Error: term.Clean(c.storeErr.Error()),
+		Next: hintOf(c.storeErr),
+	}
+	switch {
+	case o.Since.After(c.firstErr):
+		return nil
+	case o.Since.IsZero():
+		o.Since, o.AtLeast = c.firstErr.UTC(), true
+	}
+	return o
+}
+
+// lastStored returns when this recorder, or the one whose mark it has read, last stored something.
+func (c *changesState) lastStored() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mark != nil && c.mark.Time.After(c.uploaded) && !c.mark.Time.After(wallNow().Add(maxSkew)) {
+		return c.mark.Time
+	}
+	return c.uploaded
+}
