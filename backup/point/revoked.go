@@ -41,17 +41,14 @@ func (e *RevokedError) Error() string {
 	return strings.Join(parts, "; ")
 }
 
-// RevokedReason is a reason for trust.Policy.AllowUnsigned.
-const RevokedReason = "chosen despite a revocation"
-
 func (e *RevokedError) refusal() error {
 	var ways []hint.Text
 	if c := e.Without; c != nil {
 		ways = append(ways, hint.F("%s: --id %s --to-revision %d", c.Label, c.Point.ID, c.Point.Revision))
 	}
 	if c := e.With; c != nil && e.IsVerified {
-		ways = append(ways, hint.F(`%s: --id %s --to-revision %d --allow-unsigned "REASON"`, c.Label, c.Point.ID,
-			c.Point.Revision))
+		ways = append(ways, hint.F("%s: --id %s --to-revision %d --allow-unsigned %q", c.Label, c.Point.ID,
+			c.Point.Revision, trust.OnlyRevoked))
 	} else if c != nil {
 		ways = append(ways, hint.F("%s: add --ignore-unverified; to decide for all machines: {steward backup trust list}",
 			c.Label))

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/space"
 )
 
@@ -96,7 +97,7 @@ func TestDiskFills(t *testing.T) {
 // TestAllocationSparesReserve: what is allocated ahead for a large database is not taken from the reserve.
 func TestAllocationSparesReserve(t *testing.T) {
 	dir := smallDisk(t, "68")
-	f, err := createNameless(dir)
+	f, err := plaintext.Unnamed(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +119,7 @@ func TestCleanSpool(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	for _, name := range []string{"snapshot-123.spool", "mine.db"} {
+	for _, name := range []string{".steward-unnamed-123", "mine.db"} {
 		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}

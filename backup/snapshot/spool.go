@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 )
@@ -49,8 +50,8 @@ func newSpool(o SpoolOptions, size int64) (*Spool, error) {
 	}
 	s := &Spool{}
 	var err error
-	if s.raw, err = createNameless(o.Dir); err == nil && !o.Unsealed {
-		s.object, err = createNameless(o.Dir)
+	if s.raw, err = plaintext.Unnamed(o.Dir); err == nil && !o.Unsealed {
+		s.object, err = plaintext.Unnamed(o.Dir)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("create the spool: %w", err), s.Close())
@@ -58,25 +59,10 @@ func newSpool(o SpoolOptions, size int64) (*Spool, error) {
 	return s, nil
 }
 
-// spoolPattern matches the names that spool files have for a moment.
-const spoolPattern = "snapshot-*.spool"
-
-// createNameless creates a file of mode 0600 and removes its name.
-func createNameless(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, spoolPattern)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // CleanSpool removes files that a killed run left in a spool directory. Spools in use are not disturbed, and
 // the directory need not exist.
 func CleanSpool(dir string) error {
-	left, err := filepath.Glob(filepath.Join(dir, spoolPattern))
+	left, err := filepath.Glob(filepath.Join(dir, plaintext.UnnamedPattern))
 	for _, path := range left {
 		if e := os.Remove(path); e != nil && !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)

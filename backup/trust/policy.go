@@ -35,9 +35,13 @@ type Policy struct {
 	RosterCluster string
 	// IgnoreUnverified restores as if the revocations that this machine cannot verify were dismissed.
 	IgnoreUnverified bool
-
-	usesRevoked bool
 }
+
+// OnlyRevoked is the value of AllowUnsigned that accepts what revoked hosts have signed, and nothing else. As
+// a reason, it reaches the other hosts of a plan and the record of the restore.
+const OnlyRevoked = "chosen despite a revocation"
+
+func (p *Policy) allowsAny() bool { return p.AllowUnsigned != "" && p.AllowUnsigned != OnlyRevoked }
 
 // Accept returns nil if an object may be used, and otherwise ErrUntrusted with exit code Unsafe. The object's
 // own host name is only for the hint.
@@ -51,10 +55,10 @@ func (p *Policy) Accept(what string, v Verdict, host string) error {
 // Uses reports whether an object may be used.
 func (p *Policy) Uses(v Verdict) bool {
 	switch {
-	case p == nil || v.State == Trusted || p.AllowUnsigned != "":
+	case p == nil || v.State == Trusted || p.allowsAny():
 		return true
 	case v.State == Revoked:
-		return p.usesRevoked
+		return p.AllowUnsigned == OnlyRevoked
 	}
 	return p.Caretaker && !p.Ring.Decided()
 }

@@ -26,3 +26,15 @@ func TestBeforeAnyPin(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyRevoked checks that choosing a revoked host's data lets nothing else pass.
+func TestOnlyRevoked(t *testing.T) {
+	ring := &Ring{}
+	ring.Add(Pin{Host: "m1", Key: Key{3}}, Host)
+	p := &Policy{Ring: ring, AllowUnsigned: "chosen despite a revocation"}
+	for _, state := range []State{Trusted, Revoked, Unknown, Forged, Unsigned} {
+		if want := state == Trusted || state == Revoked; p.Uses(Verdict{State: state}) != want {
+			t.Errorf("%v: used %t", state, !want)
+		}
+	}
+}

@@ -76,7 +76,7 @@ func (p *Policy) IsDismissed(key string) bool {
 // Unverified returns the revocations that a person has yet to decide about: those that are not dismissed,
 // and go further than the verified ones.
 func (p *Policy) Unverified() (all []Unverified) {
-	if p == nil || p.IgnoreUnverified || p.AllowUnsigned != "" {
+	if p == nil || p.IgnoreUnverified || p.allowsAny() {
 		return nil
 	}
 	r := p.Ring
@@ -115,7 +115,7 @@ func (p *Policy) WithUnverified() *Policy {
 // WithRevoked returns a policy that also uses revoked objects, to find out what a revocation excludes.
 func (p *Policy) WithRevoked() *Policy {
 	lenient := *p
-	lenient.usesRevoked = true
+	lenient.AllowUnsigned = OnlyRevoked
 	return &lenient
 }
 

@@ -8,14 +8,17 @@ import (
 	"sync"
 )
 
+// UnnamedPattern matches the names that the files of [Unnamed] have for a moment. Anybody may remove them.
+const UnnamedPattern = ".steward-unnamed-*"
+
 // Unnamed creates a private file that vanishes with the process. It is empty while it has a name. O_TMPFILE
 // would not work on NFS or macOS.
 func Unnamed(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, ".steward-unnamed-")
+	f, err := os.CreateTemp(dir, UnnamedPattern)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Remove(f.Name()); err != nil {
+	if err := os.Remove(f.Name()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil

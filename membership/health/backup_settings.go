@@ -15,7 +15,7 @@ func (b backupJudge) judgeSettings() {
 	facts := aside.Of(&b.Backup)
 	if len(facts.Policies) > 1 {
 		b.add(Warning, "retention-differs", 0, draft{
-			Text:     "machines prune by different policies: a backup stays only if all keep it",
+			Text:     "machines prune by different policies: each rule has the largest of their values",
 			Evidence: strings.Join(facts.Policies, "; "),
 			Next:     hint.F("set the same retention and snapshot.timezone on each, then: {systemctl reload stewardd}"),
 		})

@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/survivor/internal/salvage"
 )
@@ -311,7 +312,23 @@ func TestLostLastWrite(t *testing.T) {
 		if d.Doubt == "" && len(now.acked.differences(before.acked)) > 0 {
 			t.Errorf("commit %d: it is intact, but %q", i, now.acked.differences(before.acked))
 		}
+		if d.Doubt != "" {
+			err := applyLogOf(t, c.DataDir(0), Options{SkipHashCheck: true})
+			if fail.ExitCode(err) != fail.Wanting {
+				t.Errorf("commit %d: --from-file takes a database that lacks a write: %v", i, err)
+			}
+		}
 	}
+}
+
+// applyLogOf opens a data directory as --from-file does.
+func applyLogOf(t *testing.T, dir string, o Options) error {
+	t.Helper()
+	f, err := anyfile.Open(t.Context(), dir, anyfile.Options{Scratch: t.TempDir()})
+	must(t, err)
+	defer f.Close()
+	o.Checker = checker
+	return ApplyLog(t.Context(), o, f)
 }
 
 // TestFailedSalvage: a sound snapshot stays of use, whatever goes wrong beside it.

@@ -3,6 +3,7 @@ package survivor
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -99,6 +100,10 @@ func TestDamagedLog(t *testing.T) {
 	lost := missing(t, r.File, keys)
 	if len(lost) > 0 || r.Complete || !strings.Contains(r.Missing, "Later writes are missing") {
 		t.Errorf("lost %q; complete: %t; the note is %q", lost, r.Complete, r.Missing)
+	}
+	if err := applyLogOf(t, c.DataDir(0), Options{}); !errors.Is(err, ErrLogUnused) ||
+		!strings.Contains(err.Error(), "beyond index") {
+		t.Errorf("--from-file does without the last write: %v", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package survivor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,8 +116,9 @@ func withoutOutrun(running []Running, d *Directory) (_ []Running, newest object.
 // ErrLogUnused is returned by [ApplyLog] if the database is usable, but may lack the last writes.
 var ErrLogUnused = errors.New("the write-ahead log cannot be applied")
 
-// ApplyLog replaces the database of a data directory by a copy that has all writes of its log. Of the
-// options, it uses Checker, Programs and Own. No etcd is needed if the database has them already.
+// ApplyLog replaces the database of a data directory by a copy that has all writes of its log. No etcd is
+// needed if the database has them already. Of the options, it uses Checker, Programs and Own. SkipHashCheck
+// accepts a damaged log up to the damage, and Force a database that is known to lack writes.
 func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 	d, err := readArchived(ctx, o.Checker, f)
 	if err == nil {
@@ -129,12 +131,14 @@ func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 		f.Warnings = append(f.Warnings, "the data is damaged, and any key may be missing or outdated: "+d.Doubt)
 	}
 	switch {
-	case d.Damage != "":
-		return fail.New(fail.Wanting, fmt.Errorf("the data of %s cannot be used: %s", f.Name, d.Damage),
+	case d.Damage != "", d.Doubt != "" && o.Force == "":
+		return fail.New(fail.Wanting, fmt.Errorf("the data of %s cannot be used: %s", f.Name, cmp.Or(d.Damage, d.Doubt)),
 			hint.F("use another backup, or save what is left: {steward restore survivor --from %s}; "+
 				"if these are the files of a running etcd, stop it and copy them again", f.Name))
 	case d.Flaw != "":
 		return fmt.Errorf("%w: %s", ErrLogUnused, d.Flaw)
+	case d.LogDamage != "" && !o.SkipHashCheck:
+		return fmt.Errorf("%w beyond index %d: %s", ErrLogUnused, d.Last.Index, d.LogDamage)
 	case d.LogDamage != "":
 		f.Warnings = append(f.Warnings, d.missing())
 	case d.torn:

@@ -40,7 +40,7 @@ type rules struct {
 	AnyMoment time.Duration `json:"any_moment"`
 }
 
-// A HostPolicy is the retention that one host's daemon has published. No prune reads it.
+// A HostPolicy is the retention that one host's daemon has published.
 type HostPolicy struct {
 	Host     string    `json:"host"`
 	At       time.Time `json:"at"`

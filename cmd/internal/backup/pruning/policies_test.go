@@ -1,10 +1,14 @@
 package pruning
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
@@ -88,4 +92,48 @@ func TestFirstPolicy(t *testing.T) {
 	want("all have stopped", "m1")
 	m1.publish("m1", "prune: {host: m2}", 24*time.Hour)
 	want("the first leaves pruning to another", "m2")
+}
+
+// TestPruneKeepsWhatAnyKeeps checks that no machine removes a backup that another one is set to keep.
+func TestPruneKeepsWhatAnyKeeps(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	settings := func() string {
+		return fmt.Sprintf("retention: {last: %d, hourly: 0, daily: %d, weekly: %d, monthly: %d, within: %dh}",
+			2+rng.IntN(3), rng.IntN(12), rng.IntN(4), rng.IntN(3), 1+rng.IntN(200))
+	}
+	for i := range 8 {
+		own, other, ago := settings(), settings(), time.Duration(rng.IntN(100))*time.Hour
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			m1 := newMachine(t, own+turnOn)
+			m1.backUpDaily(first, 1, 25)
+			kept := func(settings string) (ids []object.SnapshotID) {
+				cfg, err := config.ResolveText("test", []byte("clusters: [{"+settings+"}]"))
+				m1.must(err)
+				o := m1.optionsIn(0)
+				o.Policy, o.DryRun, o.AllowLarge = cfg.Clusters[0].Policy(), true, true
+				res, err := backup.Prune(t.Context(), o)
+				m1.must(err)
+				for _, f := range res.Keep {
+					ids = append(ids, f.ID)
+				}
+				return ids
+			}
+			want := slices.Compact(slices.Sorted(slices.Values(append(kept(own), kept(other)...))))
+			m1.another("m2").publish("m2", other, ago)
+			m1.another("m3").publish("m3", daily90, 8*day)
+			m1.another("m4").publish("m4", daily90+", prune: {schedule: never}", 0)
+			m1.publish("m1", daily90, 0) // before its file was changed
+			o := m1.optionsIn(0)
+			o.AllowLarge = true
+			_, err := Run(t.Context(), o)
+			m1.must(err)
+			var got []object.SnapshotID
+			for _, e := range m1.catalog().Backups() {
+				got = append(got, e.ID)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s beside %s: %d backups stay, want %d", own, other, len(got), len(want))
+			}
+		})
+	}
 }

@@ -47,8 +47,12 @@ func Scheduled(ctx context.Context, cl *config.Cluster, decrypts bool, v verify.
 	return Run(ctx, o)
 }
 
-// Run prunes, removes old plans, and notes if the policy is in effect.
-func Run(ctx context.Context, o backup.PruneOptions) (*backup.PruneResult, error) {
+// Run prunes by the longest rules of all machines, but for the typed ones. It also removes old plans, and
+// notes if the policy is in effect.
+func Run(ctx context.Context, o backup.PruneOptions, typed ...Rule) (*backup.PruneResult, error) {
+	if err := share(ctx, &o, typed); err != nil {
+		return nil, err
+	}
 	res, err := backup.Prune(ctx, o)
 	if err != nil || o.DryRun {
 		return res, err

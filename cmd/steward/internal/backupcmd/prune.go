@@ -21,10 +21,11 @@ type pruneOptions struct {
 	allowLarge      bool
 	alone           bool
 	allowUnverified string
+	rules           map[pruning.Rule]*string
 }
 
 func pruneCommand() *command.Spec {
-	o := new(pruneOptions)
+	o := &pruneOptions{rules: map[pruning.Rule]*string{}}
 	return &command.Spec{
 		Name:    "prune",
 		Summary: "remove backups that the retention policy does not keep",
@@ -47,13 +48,13 @@ prune is finished by the next one.`,
 				"allow an unusually large prune (after a policy change or a long pause)"),
 			command.String(&o.allowUnverified, "allow-unverified",
 				"let unverified backups replace others, recording the `REASON`"),
-			retentionFlag("keep-last", "last", "keep this `NUMBER` of the newest backups"),
-			retentionFlag("keep-hourly", "hourly", "keep one backup each of the last `N` hours"),
-			retentionFlag("keep-daily", "daily", "keep one backup each of the last `N` days"),
-			retentionFlag("keep-weekly", "weekly", "keep one backup each of the last `N` ISO weeks"),
-			retentionFlag("keep-monthly", "monthly", "keep one backup each of the last `N` months"),
-			retentionFlag("keep-within", "within", "keep all younger than this `DURATION`, as in 14d"),
-			retentionFlag("keep-any-moment", "any_moment", "keep any moment of the last `DURATION`, as in 72h"),
+			o.retentionFlag("keep-last", "last", "keep this `NUMBER` of the newest backups"),
+			o.retentionFlag("keep-hourly", "hourly", "keep one backup each of the last `N` hours"),
+			o.retentionFlag("keep-daily", "daily", "keep one backup each of the last `N` days"),
+			o.retentionFlag("keep-weekly", "weekly", "keep one backup each of the last `N` ISO weeks"),
+			o.retentionFlag("keep-monthly", "monthly", "keep one backup each of the last `N` months"),
+			o.retentionFlag("keep-within", "within", "keep all younger than this `DURATION`, as in 14d"),
+			o.retentionFlag("keep-any-moment", "any_moment", "keep any moment of the last `DURATION`, as in 72h"),
 			command.String(new(string), "prune-host", "let only the host with this `NAME` prune").Sets("cluster.prune.host"),
 			command.Bool(&o.alone, "alone", "promise that nothing else prunes a store without locks; prune.host still applies"),
 		},
@@ -65,8 +66,9 @@ prune is finished by the next one.`,
 }
 
 // retentionFlag overrides a field of the configured retention. The configuration parses its value.
-func retentionFlag(name, field, usage string) *command.Flag {
-	return command.String(new(string), name, usage).Sets("cluster.retention." + field)
+func (o *pruneOptions) retentionFlag(name string, rule pruning.Rule, usage string) *command.Flag {
+	o.rules[rule] = new(string)
+	return command.String(o.rules[rule], name, usage).Sets("cluster.retention." + string(rule))
 }
 
 func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
@@ -93,7 +95,16 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 		return s.Confirm(ctx, pruneQuestion(res))
 	}
 	job.Progress = func(stage string, done, total int64) { s.Bars.UpdateCount(stage, int(done), int(total)) }
-	res, err := pruning.Run(ctx, job)
+	var typed []pruning.Rule
+	for rule, flag := range o.rules {
+		if s.Given(flag) {
+			typed = append(typed, rule)
+		}
+	}
+	res, err := pruning.Run(ctx, job, typed...)
+	if res != nil && res.Policy != job.Policy.String() {
+		s.Note("another machine is set to keep more, so this policy applies: %s", res.Policy)
+	}
 	s.StoreFull = res != nil && res.Full
 	if err != nil {
 		return cmp.Or(ctx.Err(), err) // the object at which Ctrl-C has come is of no interest

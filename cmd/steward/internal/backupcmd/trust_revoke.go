@@ -19,8 +19,8 @@ import (
 )
 
 type trustRevokeOptions struct {
-	since, codeFile      string
-	replaceList, dismiss bool
+	since, codeFile, code string
+	replaceList, dismiss  bool
 }
 
 func trustRevokeCommand() *command.Spec {
@@ -61,6 +61,13 @@ func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) (err e
 		if since, err = command.ParseWhen(o.since, time.Now()); err != nil {
 			return err
 		}
+	}
+	if s.Given(&o.codeFile) { // also if there is nothing to sign: a script must learn of a wrong path
+		raw, err := input.ReadArgument(ctx, o.codeFile, s.Stdin, command.MaxCodeText)
+		if err != nil {
+			return s.Usage("%s: %v", s.FlagName(&o.codeFile), err)
+		}
+		o.code = string(input.Text(raw))
 	}
 	known, err := openSigners(ctx, s)
 	if err != nil {
@@ -112,15 +119,10 @@ func (s *signers) toRevoke(a []string, since time.Time) (backup.Signer, error) {
 // signer returns a key that all machines accept, or nil.
 func (o *trustRevokeOptions) signer(ctx context.Context, s *signers) (*trust.Signer, error) {
 	p := s.repo.Trust()
-	var text string
+	text := o.code
 	var err error
 	switch operator := s.pinnedOperator(); {
 	case s.Given(&o.codeFile):
-		raw, err := input.ReadArgument(ctx, o.codeFile, s.Stdin, command.MaxCodeText)
-		if err != nil {
-			return nil, s.Usage("%s: %v", s.FlagName(&o.codeFile), err)
-		}
-		text = string(input.Text(raw))
 	case operator != nil || p.RosterKey == trust.Key{} || !s.Interactive():
 		return operator, nil
 	default:

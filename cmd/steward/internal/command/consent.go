@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -89,7 +90,7 @@ func (c *Call) answersTo(open *point.RevokedError, o *PointOptions) (lines []hin
 		return append(lines, hint.F("%s:", a.Label), hint.F("  {%s --ignore-unverified}", c.Again()),
 			hint.Plain("to decide for all machines:"), hint.F("  {steward backup trust list}"))
 	case a != nil:
-		return append(lines, hint.F("%s:", a.Label), named(a.Point, "--allow-unsigned", point.RevokedReason))
+		return append(lines, hint.F("%s:", a.Label), named(a.Point, "--allow-unsigned", trust.OnlyRevoked))
 	}
 	return lines
 }

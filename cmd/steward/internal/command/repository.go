@@ -108,7 +108,9 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 	if warning != "" {
 		s.Warn("%s", warning)
 	}
-	if policy.AllowUnsigned != "" {
+	if policy.AllowUnsigned == trust.OnlyRevoked {
+		s.Warn("what revoked hosts have signed is accepted")
+	} else if policy.AllowUnsigned != "" {
 		s.Warn("signatures are not enforced: %s", policy.AllowUnsigned)
 	}
 	s.Repos = append(s.Repos, r)

@@ -62,20 +62,21 @@ func (o *Options) Check(c *command.Call, others ...command.Variable) error {
 
 // Open returns the sealed file, for a command that restores or stores it. The caller must close it.
 func (o *Options) Open(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptHashed, o.SkipHashCheck)
+	return o.open(ctx, s, anyfile.AcceptHashed, survivor.Options{SkipHashCheck: o.SkipHashCheck})
 }
 
 // Inspect is Open for a command that only reads. It accepts a copied database, with a warning.
 func (o *Options) Inspect(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptCopied, true)
+	return o.open(ctx, s, anyfile.AcceptCopied, survivor.Options{SkipHashCheck: true, Force: "it is only read"})
 }
 
 // Examine is Inspect for a command that gives a verdict. Like a restore, it refuses a log that is of no use.
 func (o *Options) Examine(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptCopied, o.SkipHashCheck)
+	return o.open(ctx, s, anyfile.AcceptCopied, survivor.Options{SkipHashCheck: o.SkipHashCheck})
 }
 
-func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept, logOptional bool,
+func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept,
+	log survivor.Options,
 ) (*anyfile.File, error) {
 	if err := survivor.RefuseV2Snapshot(o.Name); err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.A
 	}
 	if f.WAL != "" {
 		f.Warnings = append(f.Warnings, "a data directory has no SHA-256: a changed value would not be noticed")
-		err = applyLog(ctx, s, f, logOptional)
+		err = applyLog(ctx, s, f, log)
 		accept = max(accept, anyfile.AcceptCopied)
 	}
 	if err == nil {
@@ -118,12 +119,12 @@ func Warn(c *command.Call, f *anyfile.File) {
 	}
 }
 
-// applyLog adds the writes that only the log of a data directory has. If it is optional, a failure is a
+// applyLog adds the writes that only the log of a data directory has. With SkipHashCheck, a failure is a
 // warning.
-func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, optional bool) error {
+func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, o survivor.Options) error {
 	machine := s.Machine()
 	own, _ := machine.Etcd(s.EtcdName())
-	o := survivor.Options{Programs: setup.Binaries(machine, own)}
+	o.Programs = setup.Binaries(machine, own)
 	if program, err := exec.LookPath("etcd"); err == nil {
 		o.Programs = append(o.Programs, program)
 	}
@@ -132,7 +133,7 @@ func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, optional
 	switch {
 	case !errors.Is(err, survivor.ErrLogUnused) || ctx.Err() != nil:
 		return err
-	case optional:
+	case o.SkipHashCheck:
 		f.Warnings = append(f.Warnings, fmt.Sprintf("the last writes may be missing: %v", err))
 		return nil
 	}

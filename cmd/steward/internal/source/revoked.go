@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/inventory"
 )
 
@@ -42,14 +43,14 @@ func (src *Source) chooseDespiteRevocation(ctx context.Context, r *repo.Repo) er
 		switch {
 		case chosen == open.Without: // another revocation may apply to that point
 		case open.IsVerified:
-			policy.AllowUnsigned = point.RevokedReason
-			if err = s.Give(&s.Flags.AllowUnsigned, point.RevokedReason); err == nil {
+			policy.AllowUnsigned = trust.OnlyRevoked
+			if err = s.Give(&s.Flags.AllowUnsigned, trust.OnlyRevoked); err == nil {
 				src.inventory, err = inventory.Take(ctx, r) // the last listing has left those objects out
 			}
-			if err == nil {
-				src.Repo = src.inventory.Repo
+			if err != nil {
+				return err
 			}
-			return err
+			src.Repo = src.inventory.Repo
 		default:
 			policy.IgnoreUnverified = true
 			return s.Give(&s.Flags.IgnoreUnverified, "true")
