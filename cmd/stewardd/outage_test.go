@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/manual"
 	"etcd-steward/internal/term"
 )
 
@@ -39,6 +40,9 @@ func TestRevokedKeys(t *testing.T) {
 			}
 			return nil
 		})
+		if isExact {
+			manual.Shows(t, "health-unstored", screen)
+		}
 		said := nothingStored.FindStringSubmatch(screen)
 		if (said[1] == "") != isExact || said[2] < term.Time(began) || said[2] > term.Time(until) {
 			t.Errorf("want a time from %s to %s:\n%s", term.Time(began), term.Time(until), screen)
