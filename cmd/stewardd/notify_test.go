@@ -109,7 +109,7 @@ func TestNotify(t *testing.T) {
 	t.Log(hook.text())
 }
 
-// TestPingHangs checks that backups continue while every ping hangs.
+// TestPingHangs checks that backups continue while a ping hangs.
 func TestPingHangs(t *testing.T) {
 	r := newRig(t, lab.S3Options{})
 	pings, release := make(chan struct{}, 1000), make(chan struct{})
@@ -124,12 +124,17 @@ func TestPingHangs(t *testing.T) {
 	defer server.Close()
 	defer close(release)
 	d := r.start(settings{
-		name: "a", schedule: "* * * * * *",
+		name: "a", schedule: "@every 2s", top: "notify: {after: 1s}",
 		more: "  ping: {url_file: " + r.write("ping", server.URL, 0o600) + "}",
 	})
-	lab.Eventually(t, time.Minute, "three pings hang at once", func() error {
-		if len(pings) < 3 {
-			return fmt.Errorf("%d do", len(pings))
+	before := 0
+	lab.Eventually(t, time.Minute, "three backups are taken while pings hang", func() error {
+		done := strings.Count(d.log(), "backup done")
+		if len(pings) == 0 {
+			before = done
+		}
+		if done < before+3 {
+			return fmt.Errorf("%d are", done-before)
 		}
 		return nil
 	})

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus, on the metrics of stewardd. See docs/monitoring/README.md.
 # EtcdBackupDaemonDown expects that the scrape job is called "stewardd".
+# Alerts about an outage wait while steward_plan_running says that somebody has stopped etcd on purpose.
 groups:
   - name: etcd-steward
     rules:
@@ -24,7 +25,7 @@ groups:
           summary: "A backup or the change log of {{ $labels.cluster }} is damaged: steward backup list"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupdamaged
       - alert: EtcdHistoryBreak
-        expr: max by (cluster) (steward_health_findings{kind="history-break"}) > 0
+        expr: max by (cluster) (steward_health_findings{kind="history-break"}) > 0 unless on (cluster) steward_plan_running == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} does not continue the history in its backups: steward recover"
@@ -77,7 +78,7 @@ groups:
           summary: "Copy {{ $labels.copy }} of {{ $labels.cluster }} is behind or cannot be read"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupcopybehind
       - alert: EtcdChangesNotRecorded
-        expr: min by (cluster) (steward_changes_age_seconds > on (cluster, instance) steward_changes_age_limit_seconds)
+        expr: min by (cluster) (steward_changes_age_seconds > on (cluster, instance) steward_changes_age_limit_seconds) unless on (cluster) steward_plan_running == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -115,35 +116,35 @@ groups:
           summary: "{{ $labels.cluster }} lost half of its keys within a day"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupshrank
       - alert: EtcdQuorumLost
-        expr: max by (cluster) (steward_health_quorum) == 0
+        expr: max by (cluster) (steward_health_quorum) == 0 unless on (cluster) steward_plan_running == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has no quorum: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdquorumlost
       - alert: EtcdNoFurtherFailure
-        expr: max by (cluster) (steward_health_failures_tolerated) <= 0 and max by (cluster) (steward_health_voters) > 1
+        expr: max by (cluster) (steward_health_failures_tolerated) <= 0 and max by (cluster) (steward_health_voters) > 1 unless on (cluster) steward_plan_running == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} does not tolerate another failure: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdnofurtherfailure
       - alert: EtcdMemberDown
-        expr: max by (cluster, member) (steward_member_up) == 0
+        expr: max by (cluster, member) (steward_member_up) == 0 unless on (cluster) steward_plan_running == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} is unreachable: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdmemberdown
       - alert: EtcdCriticalFinding
-        expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind!~"divergence|quorum-lost|alarm-.*|cluster-changed|revision-went-back|certificate|history-break|backup-none|backup-old|verify-failed|drill-failed|standby-diverged"}) > 0
+        expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind!~"divergence|quorum-lost|alarm-.*|cluster-changed|revision-went-back|certificate|history-break|backup-none|backup-old|verify-failed|drill-failed|standby-diverged"}) > 0 unless on (cluster, kind) (steward_health_findings{kind=~"no-answer|no-leader|read-fails|leader-differs|lag|split-brain|cluster-differs|auth-refused"} and on (cluster) steward_plan_running == 1)
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.kind }}: steward health"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdcriticalfinding
       - alert: EtcdDataDiffers
-        expr: max by (cluster) (steward_health_findings{kind="divergence"}) > 0
+        expr: max by (cluster) (steward_health_findings{kind="divergence"}) > 0 unless on (cluster) steward_plan_running == 1
         labels: {severity: critical}
         annotations:
           summary: "Members of {{ $labels.cluster }} hold different data: steward recover"
@@ -156,7 +157,7 @@ groups:
           summary: "The data of the members of {{ $labels.cluster }} were not compared in the last hour"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcddatanotcompared
       - alert: EtcdHistoryChanged
-        expr: max by (cluster, kind) (steward_health_findings{kind=~"cluster-changed|revision-went-back"}) > 0
+        expr: max by (cluster, kind) (steward_health_findings{kind=~"cluster-changed|revision-went-back"}) > 0 unless on (cluster) steward_plan_running == 1
         labels: {severity: critical}
         annotations:
           summary: "The history of {{ $labels.cluster }} has changed: {{ $labels.kind }}"

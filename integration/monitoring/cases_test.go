@@ -8,7 +8,24 @@ type alertCase struct {
 	fires, silent string // series, separated by ";"
 }
 
+// heldByPlan is an alert that waits while any master knows of a plan that makes progress.
+func heldByPlan(alert, at, series string) alertCase {
+	return alertCase{alert, at, series + "; plan_running 0", series + `; plan_running{instance="b"} 1`}
+}
+
 var alertCases = []alertCase{
+	heldByPlan("EtcdHistoryBreak", "0m", `health_findings{kind="history-break"} 1`),
+	heldByPlan("EtcdChangesNotRecorded", "1m", `changes_age_seconds 200; changes_age_limit_seconds 180`),
+	heldByPlan("EtcdQuorumLost", "1m", `health_quorum 0`),
+	heldByPlan("EtcdNoFurtherFailure", "10m", `health_failures_tolerated 0; health_voters 3`),
+	heldByPlan("EtcdMemberDown", "10m", `member_up{member="m1"} 0`),
+	heldByPlan("EtcdDataDiffers", "0m", `health_findings{kind="divergence"} 1`),
+	heldByPlan("EtcdHistoryChanged", "0m", `health_findings{kind="cluster-changed"} 1`),
+	heldByPlan("EtcdCriticalFinding", "5m", `health_findings{kind="no-answer",severity="critical"} 1`),
+	{
+		"EtcdCriticalFinding", "5m", `plan_running 1; health_findings{kind="backup-lost",severity="critical"} 1`,
+		"plan_running 1",
+	},
 	{
 		"EtcdBackupTooOld", "5m", "backup_age_seconds 101; backup_age_limit_seconds 100",
 		"backup_age_seconds 99; backup_age_limit_seconds 100",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,6 @@ type channels struct {
 	pingErr    error
 
 	documents atomic.Pointer[sealed.Documents] // nil until the repository is open
-	backedUp  func()                           // starts a ping; nil without a URL
 }
 
 // channelState is the state of a cluster's notifications. It survives reloads.
@@ -43,6 +43,7 @@ type channelState struct {
 	notifier   *notify.Notifier
 	current    *channels
 	pingFailed atomic.Bool
+	pinged     atomic.Pointer[time.Time] // the last attempt, or the start
 }
 
 func readChannels(cfg *config.Config, cl *config.Cluster) *channels {
@@ -70,8 +71,8 @@ func readTargets(cfg *config.Config) ([]notify.Target, error) {
 	return targets, err
 }
 
-// startChannels starts the loop of notifications, and prepares pings. Both run apart from the jobs and from
-// the watchdog. A delivery in progress outlasts a reload.
+// startChannels starts the loops of notifications and pings. Both run apart from the jobs and from
+// the watchdog. A message in progress outlasts a reload.
 func (c *cluster) startChannels(loop, work context.Context, wg *sync.WaitGroup) {
 	ch, state := c.channels, &c.state.channels
 	notifier := state.configure(ch, c.cfg.NotifyState())
@@ -81,30 +82,39 @@ func (c *cluster) startChannels(loop, work context.Context, wg *sync.WaitGroup) 
 		}
 	}
 	if ch.ping != nil {
-		ch.backedUp = func() { wg.Go(func() { c.pingSwitch(work) }) }
-	}
-	if len(ch.targets) == 0 {
-		return
+		wg.Go(func() { c.pingWhileInOrder(loop, ch.ping.Ping) })
 	}
 	o := notify.Options{
 		Cluster: c.name, Host: c.host, Targets: ch.targets, After: ch.after, Log: c.log.With("job", "notify"),
 	}
 	wg.Go(func() {
 		for ; loop.Err() == nil; _ = wait.Sleep(loop, min(ch.after/4, 15*time.Second)) {
-			o.Documents = ch.documents.Load()
-			notifier.Round(work, o, c.state.observation(c.host, time.Now()))
+			// Pings and alerts need the plan too, so this runs without targets as well.
+			if seen, ok := c.observeWithPlan(loop); ok && len(ch.targets) > 0 {
+				o.Documents = ch.documents.Load()
+				notifier.Round(work, o, seen)
+			}
 		}
 	})
 }
 
-func (c *cluster) pingSwitch(ctx context.Context) {
-	err := c.channels.ping.Ping(ctx)
-	c.state.channels.pingFailed.Store(err != nil)
-	if err != nil {
-		c.log.Error("ping not delivered", "job", "ping", "error", err)
-		return
+// planLimit is how long a message waits for the store to show a plan.
+const planLimit = 5 * time.Second
+
+// observeWithPlan reads the newest plan if the cluster has an outage: the last listing can be minutes older
+// than the plan. It reports false if that must wait for the first attempt to open the store.
+func (c *cluster) observeWithPlan(loop context.Context) (notify.Observation, bool) {
+	seen := c.state.observation(c.host, time.Now())
+	if !slices.ContainsFunc(seen.Problems, isOfOutage) {
+		return seen, true
 	}
-	c.log.Info("ping sent", "job", "ping")
+	if c.repositoryURL.Load() == nil {
+		return seen, c.state.hasStoreFailed()
+	}
+	ctx, cancel := context.WithTimeout(loop, planLimit)
+	defer cancel()
+	c.shown.readPlan(ctx)
+	return c.state.observation(c.host, time.Now()), loop.Err() == nil
 }
 
 // configure sets the current channels and returns the cluster's one notifier.

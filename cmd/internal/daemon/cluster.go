@@ -65,7 +65,7 @@ type cluster struct {
 	observer repo.Observer
 	wake     chan struct{} // makes observe read the repository now
 
-	repositoryURL atomic.Pointer[string] // of repo, for the recorder
+	repositoryURL atomic.Pointer[string] // of repo, which other loops can use once this is set
 
 	changes *changesState // nil if this daemon records no changes
 	begun   chan struct{} // closed when the recorder knows whether it needs a snapshot
@@ -284,8 +284,8 @@ func (c *cluster) open(loop context.Context) error {
 	if loop.Err() != nil {
 		return loop.Err() // a reload or the end, not a failure of the store
 	}
-	c.repositoryURL.Store(new(r.Store().String()))
 	c.repo = repository{r.Trusting(c.trust), c.log}
+	c.repositoryURL.Store(new(r.Store().String()))
 	c.applySigners(ctx, r)
 	warnOfNewKey(ctx, c)
 	return nil

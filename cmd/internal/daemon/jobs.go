@@ -108,11 +108,12 @@ func (c *cluster) snapshot(ctx context.Context) error {
 func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.SnapshotID, error) {
 	c.awaitLossNoted(ctx)
 	log.Info("taking a backup")
-	logStage := stages(log)
+	logStage, job := stages(log), c.state.job("snapshot")
 	m, err := backup.Create(ctx, backup.CreateOptions{
 		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host, Scheduled: true,
 		Progress: func(stage string, done, total int64) {
 			c.progress.Add(1)
+			job.moved.Store(new(time.Now()))
 			logStage(stage, done, total)
 		},
 		Differs:    func(warning string) { log.Error("members hold different data", "detail", warning) },
@@ -136,9 +137,6 @@ func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.Snaps
 	log.Info("backup done", "id", m.ID, "revision", m.Database.Revision, "keys",
 		m.Database.Keys, "bytes", m.Database.Size, "stored", m.Object.Size, "member", m.Source.MemberName,
 		"stream_seconds", m.Source.Seconds)
-	if c.channels.backedUp != nil {
-		c.channels.backedUp()
-	}
 	return m.ID, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
@@ -76,6 +77,12 @@ func (s *speaker) expect(want ...string) {
 	var got []string
 	for _, p := range s.observation("m1", time.Now()).Problems {
 		line := map[bool]string{true: "WARNING ", false: "CRITICAL "}[p.Warning] + p.Kind + "/" + p.Subject
+		if p.Kind == notify.PlanRunning {
+			line = "INFO " + p.Kind + "/" + p.Subject
+		}
+		if p.Held {
+			line += " held"
+		}
 		if p.After > 0 {
 			line += fmt.Sprint(" after ", p.After)
 		}
@@ -178,12 +185,13 @@ func TestHealingMasterIsQuiet(t *testing.T) {
 	s.healing = &healingReport{results: results, cluster: "main", since: time.Now()}
 	s.hold(func(b *health.Backup) { b.Breaks, b.Stray = []string{"empty"}, "m1" })
 	const loud = "CRITICAL history-break/ after 5m0s" + toRecover
+	const held = "CRITICAL history-break/ held after 5m0s" + toRecover
 	s.expect(loud)
 	for _, c := range []struct {
 		write func() error
 		want  []string
 	}{
-		{func() error { return results.Begin("main", time.Now()) }, nil},
+		{func() error { return results.Begin("main", time.Now()) }, []string{held}},
 		{func() error { return results.Record("main", "no space", "", time.Now()) }, []string{loud}},
 		{func() error { return results.Begin("main", time.Now().Add(-time.Hour)) }, []string{loud}},
 	} {

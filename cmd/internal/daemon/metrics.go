@@ -102,6 +102,7 @@ func (s *state) Collect(ch chan<- prometheus.Metric) {
 
 func (c *clusterState) collect(to sink) {
 	found := c.backupFindings(time.Now())
+	gauge(to, mPlanRunning, truth(c.intent(time.Now()).isPlanned()))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind, n := range c.storeErrs {

@@ -25,13 +25,26 @@ type pageState struct {
 
 	mu     sync.Mutex
 	plan   *page.Plan
-	status *plan.Status // of the same plan, for its finding
+	status *plan.Status // of the newest plan, even if that is finished
 }
 
-func (s *pageState) openPlan() *plan.Status {
+func (s *pageState) newestPlan() *plan.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
+}
+
+func (s *pageState) openPlan() *plan.Status {
+	if p := s.newestPlan(); p != nil && !p.Phase.Finished() {
+		return p
+	}
+	return nil
+}
+
+// hasEnded reports whether there is nothing more to read about a plan.
+func (s *pageState) hasEnded(id string) bool {
+	p := s.newestPlan()
+	return p == nil && id == "" || p != nil && p.ID == id && p.Phase.Finished()
 }
 
 // planDue fires when an open plan must be read again. One that has stood still for long is read less often.
@@ -60,7 +73,6 @@ type pageReader struct {
 	c       *cluster
 	config  *config.Config
 	listed  chan string   // has the newest plan's ID if the store was listed since the last round
-	ended   string        // ID of the newest plan, if that is finished
 	archive archiveReader // only the listings use it
 }
 
@@ -90,7 +102,7 @@ func (r *pageReader) run(loop context.Context) {
 		case <-loop.Done():
 			return
 		case id := <-r.listed:
-			if listed = time.Now(); listed.Sub(read) < pageRest || id == r.ended {
+			if listed = time.Now(); listed.Sub(read) < pageRest || r.c.state.shown.hasEnded(id) {
 				continue
 			}
 		case <-r.c.state.shown.planDue():
@@ -105,7 +117,7 @@ func (r *pageReader) run(loop context.Context) {
 	}
 }
 
-// readPlan reads the unfinished plan. While the store is unreachable the page keeps its last state.
+// readPlan reads the newest plan. While the store is unreachable the page keeps its last state.
 func (r *pageReader) readPlan(loop context.Context) {
 	ctx, cancel := context.WithTimeout(loop, observeLimit)
 	defer cancel()
@@ -113,13 +125,16 @@ func (r *pageReader) readPlan(loop context.Context) {
 	var shown *page.Plan
 	var status *plan.Status
 	id, err := plan.Newest(ctx, board)
-	if err == nil && id != "" && id != r.ended {
+	if err == nil && r.c.state.shown.hasEnded(id) {
+		return
+	}
+	if err == nil && id != "" {
 		var p *plan.Plan
 		var st *plan.State
 		switch p, st, err = plan.Load(ctx, board, id); {
 		case err != nil:
 		case st.Phase.Finished():
-			r.ended = id
+			status = p.Status(st)
 		case st.Phase != "":
 			shown, status = pagePlan(p, st), p.Status(st)
 		}

@@ -11,20 +11,20 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// observation returns the problems that deserve a message. One that is held back counts as unknown, so that
-// it is not taken for resolved.
+// observation returns the problems that deserve a message. One that another explains counts as unknown, so
+// that it is not taken for resolved.
 func (c *clusterState) observation(host string, now time.Time) notify.Observation {
 	read, healer, members := c.storeWorks(), c.healingReport(), c.memberProblems(host, now)
-	healing := healer.isUnderWay(now)
 	problems := slices.Concat(c.backupProblems(host, now), healer.problems(host, now), members.all)
 	problems = slices.DeleteFunc(problems, func(p notify.Problem) bool {
 		kind := health.Kind(p.Kind)
 		return slices.Contains(members.explained, kind) ||
-			(healing || members.apart) && !p.Warning && !trait.Has(kind, trait.PerHost)
+			members.apart && !p.Warning && !trait.Has(kind, trait.PerHost)
 	})
+	problems = c.applyIntent(problems, now)
 	return notify.Observation{At: now, Problems: problems, Unknown: func(name string) bool {
 		switch kind := health.Kind(name); {
-		case healing, slices.Contains(members.explained, kind):
+		case slices.Contains(members.explained, kind):
 			return true
 		case trait.Has(kind, trait.OfStandby):
 			return c.standby.current() == nil

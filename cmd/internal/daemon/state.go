@@ -48,6 +48,7 @@ type clusterState struct {
 	held         holding
 	logged       tracker // the findings about backups
 	pause        pauseState
+	outage       plannedOutage
 	standby      standbyState
 	jobs         map[string]*jobState
 	storeErrs    map[string]uint64 // by kind
@@ -88,7 +89,8 @@ func (h holding) newestTime() time.Time {
 // jobState is the state of one job.
 type jobState struct {
 	mu          sync.Mutex
-	running     time.Time // since; zero if it is not running
+	running     time.Time                 // since; zero if it is not running
+	moved       atomic.Pointer[time.Time] // when it began, or a snapshot last reported progress
 	next        time.Time
 	lastSuccess time.Time
 	seconds     float64 // of the last success
@@ -190,6 +192,12 @@ func (c *clusterState) storeWorks() bool {
 	return c.seen && c.storeErr == nil
 }
 
+func (c *clusterState) hasStoreFailed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.storeErr != nil
+}
+
 // storeAnswered sets what the last attempt read, and reports whether the store was unreachable before.
 func (c *clusterState) storeAnswered(h holding) bool {
 	c.mu.Lock()
@@ -256,6 +264,7 @@ func (j *jobState) start() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.running = time.Now()
+	j.moved.Store(new(j.running))
 }
 
 func (j *jobState) idle() {

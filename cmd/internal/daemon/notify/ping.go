@@ -59,7 +59,7 @@ func (s Switch) requestOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	req.Close = true // the next ping is hours away
+	req.Close = true // the next ping is minutes away
 	client := http.Client{Transport: &guardedTransport{next: http.DefaultTransport}}
 	resp, err := client.Do(req)
 	if err != nil {

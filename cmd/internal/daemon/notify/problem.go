@@ -21,7 +21,12 @@ type Problem struct {
 	Warning bool `json:"-"`
 	// After, if set, is how long the problem must last without a pause, in addition to Options.After.
 	After time.Duration `json:"-"`
+	// Held marks a problem that is expected for now. That time does not count towards Options.After.
+	Held bool `json:"-"`
 }
+
+// PlanRunning is the one kind that needs no action. It is announced, but its end is not.
+const PlanRunning = "plan-running"
 
 func (p Problem) identifier() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
 
@@ -72,6 +77,9 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 			t = &tracked{Phase: pending, Since: now, first: now}
 			m.Problems[key] = t
 		}
+		if p.Held || t.Held {
+			t.first = now
+		}
 		if t.Phase != firm || !m.Ledger[key].Open {
 			t.Problem = p // numbers in the text change; after the announcement they are not worth a write
 		}
@@ -92,7 +100,7 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 		case t.Ended.IsZero():
 			t.Ended, t.counted = now, now
 		case now.Sub(t.counted).Abs() < quietFactor*after:
-		case t.Phase == pending:
+		case t.Phase == pending, t.Kind == PlanRunning:
 			delete(m.Problems, key)
 		default:
 			t.Phase = gone
@@ -111,7 +119,7 @@ const (
 func compose(cluster, host string, news []*tracked) string {
 	news = slices.Clone(news)
 	slices.SortFunc(news, func(a, b *tracked) int {
-		return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.verdict(), b.verdict()),
+		return cmp.Or(slices.Index(verdicts, a.verdict())-slices.Index(verdicts, b.verdict()),
 			cmp.Compare(a.identifier(), b.identifier()))
 	})
 	var kinds []string
@@ -130,11 +138,16 @@ func compose(cluster, host string, news []*tracked) string {
 		shorten(strings.Join(kinds, ", "), maxName), &body, host)
 }
 
+// verdicts has the order of a message.
+var verdicts = []string{"CRITICAL", "WARNING", "INFO", "RESOLVED"}
+
 func (t *tracked) verdict() string {
-	if t.Phase == gone {
+	switch {
+	case t.Phase == gone:
 		return "RESOLVED"
-	}
-	if t.Warning {
+	case t.Kind == PlanRunning:
+		return "INFO"
+	case t.Warning:
 		return "WARNING"
 	}
 	return "CRITICAL"
