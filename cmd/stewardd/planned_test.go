@@ -34,7 +34,7 @@ func TestPlannedRestore(t *testing.T) {
 	errDisk := errors.New("the disk is full")
 	fence := func(context.Context, *plan.Task) error {
 		r.etcd.Kill(0)
-		hook.await(t, " etcd main: ")
+		hook.await(t, "INFO plan-running")
 		d.term()
 		d.run(credentials)
 		d.awaitMetric(time.Minute, "steward_health_quorum", is(0))
@@ -44,7 +44,7 @@ func TestPlannedRestore(t *testing.T) {
 		}
 		d.awaitMetric(time.Minute, "steward_plan_running", is(1))
 		pings.awaitMore(t, 3)
-		if text := hook.text(); strings.Count(text, "POST") != 1 || !strings.Contains(text, "m7 ") {
+		if text := hook.text(); strings.Count(text, "INFO plan-running") != 1 || !strings.Contains(text, "m7 ") {
 			t.Errorf("want one message that names m7:\n%s", text)
 		}
 		return errDisk

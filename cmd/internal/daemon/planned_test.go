@@ -213,3 +213,24 @@ func TestWhatAPlanDoesNotHold(t *testing.T) {
 		}
 	}
 }
+
+// TestSurvivorIsStopped: a recovery stops the last member before it has a plan.
+func TestSurvivorIsStopped(t *testing.T) {
+	c := newOnCall(t)
+	lasting := func(found ...health.Kind) (sent string) {
+		for range 6 {
+			sent += c.round(nil, found...)
+		}
+		return sent
+	}
+	if sent := lasting(health.QuorumLost); !strings.HasPrefix(sent, "CRITICAL etcd main: quorum-lost") {
+		t.Fatalf("got %q", sent)
+	}
+	if sent := lasting(health.NoAnswer); sent != "" {
+		t.Errorf("the same outage has paged again:\n%s", sent)
+	}
+	lasting()
+	if sent := lasting(health.NoAnswer); !strings.Contains(sent, "CRITICAL no-answer") {
+		t.Errorf("a new outage has sent %q", sent)
+	}
+}

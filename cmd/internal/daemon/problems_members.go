@@ -53,6 +53,9 @@ func (c *clusterState) memberProblems(host string, now time.Time) (m memberProbl
 		p := notify.Problem{
 			Kind: string(f.Kind), Subject: f.Member, Text: f.Text, Next: h.oneCommand(f.Finding),
 		}
+		if f.Kind == health.NoAnswer { // a recovery stops the survivor before it has a plan
+			p.Continues = string(health.QuorumLost)
+		}
 		switch {
 		case f.Kind == health.NoAnswer && !served.IsZero() && (served.After(f.at) || h.answered.IsZero()):
 			// The other masters report on the cluster, so this one must not keep any of its problems open.

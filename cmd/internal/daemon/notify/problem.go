@@ -23,6 +23,8 @@ type Problem struct {
 	After time.Duration `json:"-"`
 	// Held marks a problem that is expected for now. That time does not count towards Options.After.
 	Held bool `json:"-"`
+	// Continues is a kind of problem of the cluster. If that was announced and has not ended, this one is held.
+	Continues string `json:"-"`
 }
 
 // PlanRunning is the one kind that needs no action. It is announced, but its end is not.
@@ -76,6 +78,9 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 		if t == nil {
 			t = &tracked{Phase: pending, Since: now, first: now}
 			m.Problems[key] = t
+		}
+		if k := p.Continues + "/"; m.Ledger[k].Open && m.Problems[k] != nil && m.Problems[k].Ended.IsZero() {
+			p.Held = true
 		}
 		if p.Held || t.Held {
 			t.first = now
