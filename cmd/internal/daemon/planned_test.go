@@ -131,7 +131,8 @@ func TestPlannedOutages(t *testing.T) {
 			random, c := rand.New(rand.NewPCG(seed, 96)), newOnCall(t)
 			kind, sent := kinds[random.IntN(len(kinds))], ""
 			for range 2 + random.IntN(4) {
-				found := slices.DeleteFunc(slices.Clone(effects), func(health.Kind) bool { return random.IntN(2) == 0 })
+				found := slices.DeleteFunc(slices.Clone(effects),
+					func(health.Kind) bool { return random.IntN(2) == 0 })
 				p := planAt(kind, c.now)
 				for range 2 + random.IntN(6) {
 					if sent += c.round(p, found...); random.IntN(8) == 0 {

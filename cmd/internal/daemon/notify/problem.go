@@ -23,7 +23,7 @@ type Problem struct {
 	After time.Duration `json:"-"`
 	// Held marks a problem that is expected for now. That time does not count towards Options.After.
 	Held bool `json:"-"`
-	// Continues is a kind of problem of the cluster. If that was announced and has not ended, this one is held.
+	// Continues is a kind without a subject. While that is announced and has not ended, this problem is held.
 	Continues string `json:"-"`
 }
 
