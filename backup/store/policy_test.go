@@ -39,6 +39,20 @@ func policies(t *testing.T, bucket string) map[string]map[string]any {
 	return found
 }
 
+// TestPoliciesFitIAM: a managed policy has at most 6,144 characters, without white space (IAM and STS quotas).
+// They must fit with the longest names of a bucket and a cluster, and a prefix as long.
+func TestPoliciesFitIAM(t *testing.T) {
+	long := strings.Repeat("n", 63)
+	documented := policies(t, long)
+	for _, role := range []string{"backup", "janitor", "restore", "compact"} {
+		doc, err := json.Marshal(documented[role])
+		n := len(strings.ReplaceAll(string(doc), "lab/main", long+"/"+long))
+		if err != nil || documented[role] == nil || n > 6144 {
+			t.Errorf("policy %s has %d characters: %v", role, n, err)
+		}
+	}
+}
+
 // roles starts a server with accounts that have the rights in docs/reference/security.md: those named, or the
 // three main ones. The policy of all accounts would be too long for versitygw. An account's secret is its
 // name, twice.

@@ -124,6 +124,12 @@ func TestOtherRefusal(t *testing.T) {
 
 // TestExpiredToken lets a web identity's token expire on the way of each kind of request.
 func TestExpiredToken(t *testing.T) {
+	for _, code := range []string{"ExpiredToken", "TokenRefreshRequired", "InvalidToken"} {
+		t.Run(code, func(t *testing.T) { expireToken(t, code) })
+	}
+}
+
+func expireToken(t *testing.T, code string) {
 	s3 := lab.StartS3(t, lab.S3Options{})
 	var issued, expired atomic.Int64
 	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -139,7 +145,7 @@ func TestExpiredToken(t *testing.T) {
 		{
 			Source: "S3 API reference: error responses",
 			When:   func(r *http.Request) bool { return r.Header.Get(token) <= fmt.Sprintf("%04d", expired.Load()) },
-			Status: http.StatusBadRequest, Code: "ExpiredToken",
+			Status: http.StatusBadRequest, Code: code,
 		},
 		{When: func(*http.Request) bool { return true }, Ignore: []string{token}},
 	}}).StoreConfig()

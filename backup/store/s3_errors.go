@@ -33,6 +33,7 @@ var codeFailures = map[string]failure{
 	"SignatureDoesNotMatch": {kind: BadCredentials},
 	"InvalidToken":          {kind: BadCredentials},
 	"ExpiredToken":          {kind: BadCredentials},
+	"TokenRefreshRequired":  {kind: BadCredentials},
 	"InvalidTokenId":        {kind: BadCredentials}, // MinIO
 	"InvalidSecurity":       {kind: BadCredentials},
 	"NotSignedUp":           {kind: BadCredentials},
