@@ -129,6 +129,18 @@ func applySecret(r *rig, before int64) {
 	applyAt(r, 3, before, arg+" --show-secrets").has("weak: aHVudGVy")
 }
 
+// applyInterrupted previews an undo that has created its object, and has not yet given it back to its owner.
+func applyInterrupted(t *testing.T, r *rig) {
+	const half, content = applyDefault + "/configmaps/half", "{metadata: {name: half}, data: {a: old}}"
+	r.Create(t, applyDefault+"/configmaps", content)
+	before := r.mark()
+	r.Delete(t, half)
+	r.Create(t, applyDefault+"/configmaps?fieldManager=steward", content)
+	applyAt(r, 3, before, "cm/half --undo --dry-run --yes").has("interrupted run")
+	applyAt(r, 3, before, "cm/half --undo").follow("hint:", 0)
+	applyAt(r, 0, before, "cm/half --undo --dry-run").lacks("interrupted run")
+}
+
 // applyTerminal changes the cluster while the command waits for an answer.
 func applyTerminal(t *testing.T, r *rig) {
 	const note = applyDefault + "/configmaps/note"

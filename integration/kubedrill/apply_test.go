@@ -51,6 +51,7 @@ func TestApply(t *testing.T) {
 	r.run("rights", func(_ *testing.T, r *rig) { applyRights(r, before) })
 	r.run("failure", func(_ *testing.T, r *rig) { applyFailure(r, before) })
 	r.run("terminal", applyTerminal)
+	r.run("interrupted", applyInterrupted)
 	r.run("volumes", applyLostVolumes)
 	r.run("custom", applyCustom)
 	r.run("convergence", applyConvergence)

@@ -53,6 +53,16 @@ func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 	return p.noteRejection(it, err)
 }
 
+// Unfinished counts the objects that an interrupted execution has written, and not handed back.
+func (p *Plan) Unfinished() (n int) {
+	for _, it := range append(p.With(Unchanged), p.WithOutcome(Exists, Differs)...) {
+		if it.live != nil && it.stored != nil && prepare.ManagedBy(it.live, manager) {
+			n++
+		}
+	}
+	return n
+}
+
 // lostOwners returns the owners that the plan creates, and whose deletion an object has survived: as an
 // orphan, or through another owner.
 func (p *Plan) lostOwners(it *Item) []metav1.OwnerReference {

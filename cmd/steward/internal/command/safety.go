@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -63,7 +64,11 @@ type Repair struct {
 	Now func(context.Context) (cluster uint64, revision int64, err error)
 	// Again repeats the undo.
 	Again hint.Text
+	// DryRun takes no backup, and reports it if one is due.
+	DryRun bool
 }
+
+var errRepairDue = errors.New("an earlier run has not ended")
 
 const (
 	// flushMargin is the time for a segment's upload, and flushMax bounds the wait for a slow recorder.
@@ -84,6 +89,9 @@ func (s *Session) StoreRepair(ctx context.Context, r Repair) (object.SnapshotID,
 		return id, nil
 	}
 	err = fmt.Errorf("the repair is in no backup, so a restore would undo it: %w", err)
+	if errors.Is(err, errRepairDue) {
+		return "", fail.New(fail.Wanting, err, hint.F("to finish: %s", r.Again))
+	}
 	if ctx.Err() != nil { // the hint of an interrupted command is not printed
 		s.Note("the repair is in no backup yet; to finish: %s", r.Again)
 	}
@@ -120,6 +128,9 @@ func (s *Session) storeRepair(ctx context.Context, r Repair) (_ object.SnapshotI
 	}
 	if s.awaitStored(ctx, before.Timeline, object.Revision(now)) {
 		return "", nil
+	}
+	if r.DryRun {
+		return "", errRepairDue
 	}
 	s.Note("taking a second backup, since no recorder has stored the repair")
 	m, err := s.backUpForUndo(ctx, before.ID)

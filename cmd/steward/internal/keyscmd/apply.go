@@ -215,7 +215,7 @@ func (r *applyRun) backUp(ctx context.Context) error {
 
 // storeRepair does nothing for a command that takes no safety backups.
 func (r *applyRun) storeRepair(ctx context.Context) (err error) {
-	if r.DryRun || !r.job.Overwrite && !r.job.Prune {
+	if !r.job.Overwrite && !r.job.Prune {
 		return nil
 	}
 	repair := command.Repair{Again: r.repeatCommand(), Now: func(ctx context.Context) (uint64, int64, error) {
@@ -223,7 +223,7 @@ func (r *applyRun) storeRepair(ctx context.Context) (err error) {
 		defer cancel()
 		return r.job.Now(ctx)
 	}}
-	if r.Resumed {
+	if repair.DryRun = r.DryRun; r.Resumed {
 		repair.Resumed = r.journal.Began
 	}
 	r.RepairBackup, err = r.session.StoreRepair(ctx, repair)

@@ -146,6 +146,6 @@ func (r *applyRun) repeatCommand() hint.Text {
 	if r.journal.Timeline != (object.Timeline{}) {
 		named = append(named, "--timeline", r.journal.Timeline.String())
 	}
-	others := s.RepeatAll(&at.ID, &at.Revision, &at.Time, &at.Timeline)
+	others := s.RepeatAll(&at.ID, &at.Revision, &at.Time, &at.Timeline, &s.Flags.DryRun)
 	return hint.F("{steward keys apply %s}", withKeys(s.Arguments, others, named))
 }

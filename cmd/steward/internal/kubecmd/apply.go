@@ -212,7 +212,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 		if stopped && len(r.With(apply.Conflict)) > 0 && len(r.With(apply.Created)) > 0 {
 			c.Note("to create only the missing objects: %s", hint.F("{%s --only-missing}", r.commandLine()))
 		}
-		switch {
+		switch isWritten := len(r.With(apply.Created, apply.Changed)) == 0; {
 		case err != nil:
 			return err
 		case stopped && r.rescued:
@@ -221,7 +221,11 @@ func (r *applyRun) proceed(ctx context.Context) error {
 			return fail.Refused(fmt.Errorf("%w; nothing was changed", obstacles), fail.AdviceOf(obstacles))
 		case stopped:
 			return obstacles
-		case len(r.With(apply.Created, apply.Changed)) == 0:
+		case isWritten && r.Unfinished() > 0 && (c.Flags.DryRun || !c.Interactive()):
+			return command.Wanting(hint.F("to finish: %s", r.commandLine()),
+				"an interrupted run has not restored the owners and field managers of %s",
+				term.Counted(r.Unfinished(), "object", "objects"))
+		case isWritten && r.Unfinished() == 0:
 			r.Next = ""
 			if c.Interactive() && !c.Flags.DryRun && len(r.With(apply.Unchanged)) > 0 { // as after Ctrl-C
 				c.Note("convergence was not checked; to check it: %s", r.commandLine())

@@ -123,7 +123,8 @@ func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Session, all 
 
 // storeRepair is for every undo that can cancel a deletion: a repeat finds that deletion gone.
 func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
-	if !r.given.plan.Undo || s.Flags.DryRun || !s.Flags.Yes && !s.Interactive() {
+	isPreview := s.Flags.DryRun || !s.Flags.Yes && !s.Interactive()
+	if !r.given.plan.Undo || isPreview && len(r.With(apply.Created, apply.Changed)) > 0 {
 		return nil
 	}
 	now := func(ctx context.Context) (cluster uint64, revision int64, _ error) {
@@ -137,7 +138,7 @@ func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
 		defer cancel()
 		return (&putback.Job{KV: etcd.KV}).Now(ctx)
 	}
-	id, err := s.StoreRepair(ctx, command.Repair{Now: now, Again: r.commandLine()})
+	id, err := s.StoreRepair(ctx, command.Repair{Now: now, Again: r.commandLine(), DryRun: isPreview})
 	r.RepairBackup = string(id)
 	return err
 }
