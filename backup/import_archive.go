@@ -6,16 +6,16 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/crondir"
+	"etcd-steward/internal/backup/archiving"
 	"etcd-steward/internal/backup/lineage"
 )
 
 // addition is set by `steward backup create --from-dir`.
-type addition = aside.Value[*crondir.Addition] //nolint:unused // aside.Of reads it
+type addition = aside.Value[*archiving.Addition] //nolint:unused // aside.Of reads it
 
 // addToArchive stores a file after checking all of it. The file is compared with no backup, and does not
 // claim the repository for its cluster.
-func (o *ImportOptions) addToArchive(ctx context.Context, a *crondir.Addition) (*manifest.Manifest, error) {
+func (o *ImportOptions) addToArchive(ctx context.Context, a *archiving.Addition) (*manifest.Manifest, error) {
 	full, err := checkSealed(ctx, a.File)
 	if err != nil {
 		return nil, anyfile.Wanting(err)

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/archiving"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
 )
@@ -26,8 +27,8 @@ func (r *breakRig) archiveFile(days int) {
 	a, err := lineage.ReadArchive(ctx, r.o.Repo, c)
 	r.check(err)
 	o := ImportOptions{Repo: r.o.Repo, Recipients: r.o.Spool.Recipients, Scratch: r.TempDir()}
-	facts := lineage.FileFacts{Time: time.Now().AddDate(0, 0, -days)}
-	*aside.Of(&o) = &crondir.Addition{Archive: a, File: f, Facts: facts}
+	facts := crondir.FileFacts{Time: time.Now().AddDate(0, 0, -days), Basis: crondir.ByName}
+	*aside.Of(&o) = &archiving.Addition{Archive: a, File: f, Facts: facts}
 	_, err = Import(ctx, o)
 	r.check(err)
 }

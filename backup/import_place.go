@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
@@ -83,9 +84,11 @@ func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.
 // members alone, which must do for a role that cannot write notes.
 func (o *ImportOptions) noteImport(ctx context.Context, p importPlace, id object.SnapshotID, at time.Time,
 ) error {
-	err := p.history.NoteImport(ctx, lineage.Import{
-		ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts,
-	})
+	file := lineage.Import{ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts}
+	err := p.history.NoteImport(ctx, file)
+	if !o.Survivor && p.history.IsUndated(file) {
+		_ = keep.Guesses(ctx, o.Repo.Documents(), id) // this release's prune does not need it
+	}
 	if p.Rank != lineage.SetAside { // coordination must not stop a backup
 		_ = p.history.NoteReading(ctx, p.Timeline, p.reading)
 		if p.Doubted != nil {

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/aside"
-	"etcd-steward/internal/backup/keep"
 )
 
 // PruneOptions choose what is kept.
@@ -105,7 +104,7 @@ type Fate struct {
 
 // The lease that keeps two prunes apart.
 const (
-	pruneLease = keep.PruneLease
+	pruneLease = object.CoordinationPrefix + "prune.lease.json"
 	pruneTTL   = 2 * time.Minute
 )
 

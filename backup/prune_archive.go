@@ -9,14 +9,15 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 )
 
 // decideArchive decides about the files that were imported from directories. The backups are decided without
 // them, so a file replaces none. After its first 30 days, a file stays if the policy would keep a backup of
-// the file's own date.
+// the file's own date. If that is a guess, the file takes no other's place, and stays until it is released.
 func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backups []retention.Item,
-	keptUntil map[object.SnapshotID]time.Time, now time.Time,
+	keeps keep.Keeps, now time.Time,
 ) ([]retention.Decision, error) {
 	a, err := lineage.ReadArchive(ctx, o.Repo, c)
 	if err != nil || len(a.Files) == 0 {
@@ -33,20 +34,33 @@ func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backu
 	}
 	for i := range files {
 		it := &files[i]
-		it.KeptUntil = keptUntil[it.ID]
+		it.Undated = byID[it.ID].IsGuess()
 		if at := byID[it.ID].Time; !at.IsZero() && at.Before(it.Time) {
 			it.Time = at
 		}
 		it.Counts = it.Good && !forged[it.ID] // every page was checked at the import
 		it.Recipients = ""                    // an old file is no way back to the present data
 	}
-	var decided []retention.Decision
-	for _, d := range retention.Apply(o.Policy, slices.Concat(backups, files), now, o.Location) {
+	o.applyKeeps(keeps, files)
+	dated := slices.Clone(backups)
+	var all, decided []retention.Decision
+	for _, it := range files {
+		switch {
+		case !byID[it.ID].IsGuess():
+			dated = append(dated, it)
+		case it.Undated || it.KeptUntil.After(now):
+			all = append(all, retention.Apply(o.Policy, []retention.Item{it}, now, o.Location)...)
+		default:
+			all = append(all, retention.Decision{Item: it, Why: []string{"released"}})
+		}
+	}
+	for _, d := range append(all, retention.Apply(o.Policy, dated, now, o.Location)...) {
 		f, isFile := byID[d.Item.ID]
 		if !isFile {
 			continue
 		}
-		if until := f.Entry.Time().Add(archived.KeptFor); until.After(now) && until.After(d.Item.KeptUntil) {
+		until := f.Entry.Time().Add(archived.KeptFor)
+		if until.After(now) && until.After(d.Item.KeptUntil) && !d.Item.Undated {
 			d.Keep = true
 			d.Why = []string{"imported; kept at least until " + until.UTC().Format(time.DateOnly)}
 		}

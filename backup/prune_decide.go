@@ -26,7 +26,7 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	keptUntil, err := o.readKeeps(ctx, items)
+	keeps, err := o.readKeeps(ctx, items)
 	if err != nil {
 		return nil, err
 	}
@@ -54,13 +54,14 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	decisions := retention.Apply(o.Policy, items, now, o.Location)
 	o.keepIrremovable(ctx, decisions)
 	refused := o.decideSegments(res, segs, decisions, now)
-	files, err := o.decideArchive(ctx, catalog, items, keptUntil, now)
+	files, err := o.decideArchive(ctx, catalog, items, keeps, now)
 	if err != nil {
 		return nil, err
 	}
 	whole := lineage.WithArchive(catalog)
 	// The files come first: a plan checks that one of the last backups that it keeps exists.
 	res.addBackups(whole.Backups(), slices.Concat(files, decisions), now)
+	keptUntil := keeps.Ends(o.Repo.Documents())
 	for _, e := range o.abandonedUploads(whole, now) {
 		if !keptUntil[e.ID].After(now) { // the data can be restored by hand without its manifest
 			res.Remove = append(res.Remove, fateOf(e, []string{"upload unfinished for a day"}))
@@ -77,15 +78,19 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	return res, cmp.Or(o.decideKits(ctx, res, catalog), o.decideIndexes(ctx, res, catalog))
 }
 
-// readKeeps returns until when backups are kept, and adds that to the items.
-func (o *PruneOptions) readKeeps(ctx context.Context, items []retention.Item,
-) (map[object.SnapshotID]time.Time, error) {
+// readKeeps returns the keeps, and applies them to the items.
+func (o *PruneOptions) readKeeps(ctx context.Context, items []retention.Item) (keep.Keeps, error) {
 	keeps, err := keep.List(ctx, o.Repo.Documents(), "")
-	until := keeps.Ends(o.Repo.Documents())
-	for i := range items {
-		items[i].KeptUntil = until[items[i].ID]
+	o.applyKeeps(keeps, items)
+	return keeps, err
+}
+
+func (o *PruneOptions) applyKeeps(keeps keep.Keeps, items []retention.Item) {
+	longest := keeps.Longest(o.Repo.Documents())
+	for i, it := range items {
+		items[i].KeptUntil = longest[it.ID].Until
+		items[i].Undated = it.Undated && !longest[it.ID].IsRelease()
 	}
-	return until, err
 }
 
 // keepIrremovable keeps the backups that the execution would leave, so that the plan shows what happens.

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/term"
 )
 
 // typedWithin is how far a file's date can follow a time that means it: people leave out the seconds.
@@ -33,13 +32,12 @@ func datedFiles(ctx context.Context, inv *inventory.Inventory, h *lineage.Histor
 	return all, nil
 }
 
-// filesAround returns the last file up to a time, and the first one after it. It leaves out one that is
-// further from that time than a backup on the same side.
+// filesAround returns the last file up to a time, and the one after it. It leaves out one that is further from
+// that time than a backup on the same side. A guess can be the later date of a copy, so it searches backwards.
 func filesAround(files []lineage.Import, backups []repo.Entry, at time.Time) (near []lineage.Import) {
-	end := at.Add(typedWithin)
-	n := slices.IndexFunc(files, func(f lineage.Import) bool { return !f.FileTime.Before(end) })
-	if n < 0 {
-		n = len(files)
+	n := len(files)
+	for n > 0 && !files[n-1].FileTime.Before(at.Add(typedWithin)) {
+		n--
 	}
 	for _, f := range files[max(0, n-1):min(len(files), n+1)] {
 		isBetween := func(e repo.Entry) bool { return e.Time().After(f.FileTime) == e.Time().Before(at) }
@@ -63,6 +61,9 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 		return refusal
 	}
 	files, _ := datedFiles(ctx, inv, h) // the refusal matters more
+	if lineage.OrderFiles(ctx, inv.Repo, files) != nil {
+		return refusal
+	}
 	backups := slices.DeleteFunc(inv.Catalog.Backups(), func(e repo.Entry) bool {
 		return slices.ContainsFunc(files, func(f lineage.Import) bool { return f.ID == e.ID })
 	})
@@ -76,7 +77,7 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 	}
 	found := &archived.NearError{Err: refusal, Asked: p.Time}
 	for _, f := range near {
-		found.Files = append(found.Files, archived.NearFile{ID: f.ID, Time: f.FileTime})
+		found.Files = append(found.Files, archived.NearFile{ID: f.ID, Time: f.FileTime, IsGuess: f.IsGuess})
 	}
 	if slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.Time().Before(at) }) {
 		found.Otherwise = fail.AdviceOf(refusal)
@@ -99,7 +100,7 @@ func fileNotes(ctx context.Context, inv *inventory.Inventory, p Point, l *Locate
 			return []string{fmt.Sprintf("backup %s is %s", f.ID, f)}
 		case inexact && f.FileTime.After(l.At.Add(typedWithin)) && f.FileTime.Before(p.Time.Add(typedWithin)):
 			return []string{fmt.Sprintf("an imported file of %s is nearer to that time; --id %s selects it",
-				term.Time(f.FileTime), f.ID)}
+				archived.Date(f.FileTime, f.IsGuess), f.ID)}
 		}
 	}
 	return nil

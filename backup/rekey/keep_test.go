@@ -23,7 +23,11 @@ func TestKeeps(t *testing.T) {
 	there := r.open(to, r.admin).Trusting(r.admin.Policy(r.admin)).Documents()
 	kept := must(keep.InForce(ctx, there, now))
 	if len(kept) != 1 || kept[0].Note != "m1" || !kept[0].Until.Equal(now.AddDate(0, 0, 90)) ||
-		len(must(keep.List(ctx, there, ""))) != 2 {
+		len(must(keep.List(ctx, there, ""))) != 3 {
 		t.Errorf("%+v", kept)
+	}
+	byMaster := r.open(to, r.m1).Trusting(r.m1.Policy(r.m1)).Documents()
+	if len(must(keep.InForce(ctx, byMaster, now))) != 1 {
+		t.Error("a master that does not trust the rekeying machine ignores the keep")
 	}
 }

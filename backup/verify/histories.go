@@ -35,7 +35,11 @@ func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retenti
 		}
 	}
 	for _, file := range h.Imports() {
-		if it := byID[file.ID]; it != nil && file.Rank != lineage.Proven {
+		it := byID[file.ID]
+		if it == nil {
+			continue
+		}
+		if it.Undated = h.IsUndated(file); file.Rank != lineage.Proven {
 			it.Imported = file.Rank != lineage.Unproven
 			it.Unproven = file.Rank == lineage.Unproven || !h.Aside(file.Timeline)
 		}

@@ -55,8 +55,8 @@ func TestDatesBesidePrevious(t *testing.T) {
 	})
 	s.runSteward(t, "backup create")
 	s.runSteward(t, "backup verify --all")
-	if n := s.countPruned(t); n != 2 {
-		t.Errorf("a monthly policy removes %d of the three files that are dated 25 June", n)
+	if n := s.countPruned(t); n != 0 {
+		t.Errorf("a monthly policy removes %d of the three files that are misdated 25 June", n)
 	}
 	s.expectExit(t, fail.OK, `(?s)(corrected the date.*){3}Undated: +other-\S+ \(ambiguous`, importAll)
 	for _, by := range []site{previous, s} {
@@ -72,6 +72,24 @@ func TestDatesBesidePrevious(t *testing.T) {
 	}
 }
 
+// TestGuessesBesidePrevious: the previous release keeps a file whose date is a guess, and finds no damage.
+func TestGuessesBesidePrevious(t *testing.T) {
+	lab.Soak(t)
+	s, etcd := newReader(t), lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
+	previous := site{lab.Tool(t, "previous/steward"), s.dir}
+	s.runSteward(t, "identity new", s.dir+"/identity.txt")
+	s.writeConfig(t, etcd.Endpoint(0), "encryption: {none: true}")
+	check(t, os.Mkdir(s.dir+"/store", 0o700))
+	check(t, os.Mkdir(s.dir+"/cron", 0o700))
+	check(t, exec.Command(lab.Tool(t, "etcdctl"), "--endpoints", etcd.Endpoint(0), "snapshot", "save",
+		s.dir+"/cron/etcd-260115.db").Run())
+	s.runSteward(t, "backup create --from-dir cron")
+	previous.runSteward(t, "backup create")
+	previous.runSteward(t, "backup verify --all")
+	previous.expectExit(t, fail.OK, "kept until 9999", "backup prune --dry-run")
+	previous.expectExit(t, fail.OK, "(?s)etcd-260115.db", "backup list")
+}
+
 // setImportedDates replaces the stored dates of the imported files.
 func (s site) setImportedDates(t *testing.T, dateOf func(name string) time.Time) {
 	signer := forge.Must(keyfile.LoadOrCreate(s.dir + "/daemon/signing-key"))
@@ -79,6 +97,7 @@ func (s site) setImportedDates(t *testing.T, dateOf func(name string) time.Time)
 	archive := forge.Must(lineage.ReadArchive(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
 	for _, file := range slices.Clone(archive.Files) {
 		file.Time = dateOf(file.Name)
+		file.Basis = file.InferBasis()
 		check(t, archive.NoteFile(t.Context(), file))
 	}
 }

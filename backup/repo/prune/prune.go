@@ -79,6 +79,10 @@ func (ps Plans) Execute(ctx context.Context, p *Plan, o ExecuteOptions) (Pruned,
 		return out, err
 	}
 	for _, rm := range p.Remove {
+		if o.Unstored && out.Gone > 0 { // see Removing; the space that a keep needs may now be free
+			err := ps.Put(ctx, p)
+			o.Unstored = err != nil && !errors.Is(err, store.Exists)
+		}
 		res, err := ps.remove(ctx, rm, o)
 		if err != nil {
 			return out, fmt.Errorf("execute prune plan %s: remove backup %s: %w", p.ID, rm.ID, err)
@@ -161,7 +165,7 @@ func (ps Plans) remove(ctx context.Context, rm Removal, o ExecuteOptions) (Remov
 	if err != nil || !proceed {
 		return res, err
 	}
-	// A person may have kept the backup since the plan was made.
+	// A person may have kept the backup since the plan was made. A later keep sees the plan: see Removing.
 	keeps, err := keep.List(ctx, ps.docs, rm.ID)
 	if err != nil {
 		return res, err

@@ -61,6 +61,9 @@ func Apply(p Policy, items []Item, now time.Time, loc *time.Location) []Decision
 		if ds[i].Item.DoubtUntil.After(now) {
 			ds[i].keepInDoubt()
 		}
+		if ds[i].Item.Undated {
+			ds[i].Keep, ds[i].Why = true, []string{"its date is a guess; kept until it is released"}
+		}
 		if until := ds[i].Item.KeptUntil; until.After(now) {
 			ds[i].Keep, ds[i].Why = true, []string{"kept until " + until.UTC().Format(time.DateOnly)}
 		}

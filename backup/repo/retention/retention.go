@@ -89,6 +89,8 @@ type Item struct {
 	Imported bool
 	// Unproven is set for an imported file that may continue the history. It replaces only imported files.
 	Unproven bool
+	// Undated is set for an imported file whose Time is no more than a guess. It stays.
+	Undated bool
 	// DoubtUntil is set if a later snapshot could not be shown to continue this one. Until then it stays,
 	// with the change log up to DoubtThrough.
 	DoubtUntil   time.Time

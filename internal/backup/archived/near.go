@@ -10,8 +10,17 @@ import (
 
 // A NearFile is an imported file of about the time that was asked for.
 type NearFile struct {
-	ID   object.SnapshotID
-	Time time.Time
+	ID      object.SnapshotID
+	Time    time.Time
+	IsGuess bool `json:",omitempty"`
+}
+
+// Date returns a file's date as screens show it.
+func Date(t time.Time, isGuess bool) string {
+	if isGuess && !t.IsZero() {
+		return term.Time(t) + " (guess)"
+	}
+	return term.Time(t)
 }
 
 // A NearError is the refusal of a restore point, near which there are imported files.
@@ -31,7 +40,7 @@ func (e *NearError) Unwrap() error { return e.Err }
 func (e *NearError) Advice(selecting func(object.SnapshotID) hint.Text) hint.Text {
 	steps := []hint.Text{e.Otherwise}
 	for _, f := range e.Files {
-		steps = append(steps, hint.F("for the imported file of %s: %s", term.Time(f.Time), selecting(f.ID)))
+		steps = append(steps, hint.F("for the imported file of %s: %s", Date(f.Time, f.IsGuess), selecting(f.ID)))
 	}
 	return hint.Join("; ", steps...)
 }

@@ -1,7 +1,9 @@
-package crondir
+// Package archiving carries a file of an imported directory from the command to backup.Import.
+package archiving
 
 import (
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
 )
 
@@ -10,5 +12,5 @@ import (
 type Addition struct {
 	Archive *lineage.Archive
 	File    *anyfile.File
-	Facts   lineage.FileFacts
+	Facts   crondir.FileFacts
 }

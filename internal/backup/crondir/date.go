@@ -14,6 +14,8 @@ const (
 	ByName Basis = "name"
 	// ByModification is also the time that gzip or an archive has kept.
 	ByModification Basis = "modification time"
+	// ByDirectory is the date of a directory that has several imported files.
+	ByDirectory Basis = "directory"
 )
 
 const (

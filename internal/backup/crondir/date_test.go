@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"etcd-steward/internal/backup/lineage"
 )
 
 // rounds is the number of jobs for each format.
@@ -179,7 +177,7 @@ func TestImportAgain(t *testing.T) {
 				j := randomJob(r, format)
 				for _, f := range j.files {
 					old, isRead := dateOfRelease(f, j.now)
-					stored := lineage.FileFacts{Name: f.Name, Time: old, Stamps: []string{f.Stamp}}
+					stored := FileFacts{Name: f.Name, Time: old, Stamps: []string{f.Stamp}}
 					if r.IntN(2) == 0 { // a copy, which an import has seen before
 						f.Modified = j.now.Add(10 * day)
 						f.Stamp = f.stampAs(f.Name)

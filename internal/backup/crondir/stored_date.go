@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"etcd-steward/internal/backup/lineage"
 )
 
 // A storedName has the readings of the name under which a date was stored.
@@ -14,7 +12,7 @@ type storedName struct {
 	former, likely []reading
 }
 
-func readStored(stored lineage.FileFacts, local *time.Location) storedName {
+func readStored(stored FileFacts, local *time.Location) storedName {
 	isNear := func(r reading) bool { return r.isNear(stored.Time) }
 	for _, name := range []string{filepath.Base(stored.Name), stored.Name} {
 		former, _ := readYearFirst(name, local)
@@ -31,15 +29,19 @@ func (n storedName) mayBeMisread() bool {
 }
 
 // MayBeMisread reports whether a stored date is what releases up to 0.5 made of a name whose year is last.
-func MayBeMisread(stored lineage.FileFacts, local *time.Location) bool {
+func MayBeMisread(stored FileFacts, local *time.Location) bool {
 	return readStored(stored, local).mayBeMisread()
 }
 
 // Corrects reports whether the file's date replaces the date that is stored for the same database.
-func (f File) Corrects(stored lineage.FileFacts, date Date, local *time.Location) bool {
+func (f File) Corrects(stored FileFacts, date Date, local *time.Location) bool {
 	name, apart := readStored(stored, local), date.Time.Sub(stored.Time).Abs()
+	own := FileFacts{Name: f.Name, Time: date.Time}
 	switch {
-	case apart == 0:
+	case date.Basis == ByName && stored.Basis == ByModification,
+		date.Basis == ByName && stored.Basis == ByDirectory && own.DatedDirectory() == "":
+		return true
+	case apart == 0, stored.Basis == ByName && date.Basis != ByName:
 		return false
 	case !name.mayBeMisread():
 		// The original of a copy is older, unless it only repeats the day of the stored name. Earlier

@@ -36,7 +36,10 @@ func Copy(ctx context.Context, from, to *sealed.Documents, backups []repo.Entry,
 func (k Keep) copyTo(ctx context.Context, from, to *sealed.Documents, resign bool) (err error) {
 	var doc []byte
 	if k.Note, doc = k.readNote(ctx, from); resign && k.Signed.State == trust.Trusted {
-		return Put(ctx, to, k)
+		// The original follows, since the machine that prunes there may trust only its signer.
+		if err := Put(ctx, to, k); err != nil {
+			return err
+		}
 	}
 	if doc == nil { // the name alone keeps the backup, and a verification of the copy must find no damage
 		doc, err = sealed.Seal(kind, format, note{})

@@ -22,9 +22,6 @@ const (
 	// janitors delete */snapshots/*. Released programs expect any kind of document below coordination/.
 	prefix     = object.CoordinationPrefix + "snapshots/"
 	timeLayout = "20060102T150405Z"
-
-	// PruneLease is the key of the lease that a running prune holds.
-	PruneLease = object.CoordinationPrefix + "prune.lease.json"
 )
 
 var nameForm = regexp.MustCompile(`^` + prefix + `(\w{26})-(\w{16})-(\w{16})-([\w-]{128})\.json$`)
@@ -106,6 +103,9 @@ func parseKey(d *sealed.Documents, key string) (k Keep, ok bool) {
 
 // counts reports whether a trusted host has signed the keep. Otherwise commands name it as ignored.
 func (k Keep) counts(d *sealed.Documents) bool {
+	if k.isOfGuess() {
+		return false
+	}
 	trusted := d.Trust.Obeys(k.Signed)
 	if !trusted {
 		d.Ignore(k.key, k.Signed)
@@ -113,13 +113,22 @@ func (k Keep) counts(d *sealed.Documents) bool {
 	return trusted
 }
 
-// Ends returns when the longest keep that counts ends, or has ended, for each backup that has one.
+// Longest returns the longest keep that counts, for each backup that has one. It may have ended.
+func (all Keeps) Longest(d *sealed.Documents) map[object.SnapshotID]Keep {
+	longest := map[object.SnapshotID]Keep{}
+	for _, k := range all {
+		if k.counts(d) && k.Until.After(longest[k.ID].Until) {
+			longest[k.ID] = k
+		}
+	}
+	return longest
+}
+
+// Ends returns when those keeps end, or have ended.
 func (all Keeps) Ends(d *sealed.Documents) map[object.SnapshotID]time.Time {
 	ends := map[object.SnapshotID]time.Time{}
-	for _, k := range all {
-		if k.counts(d) && k.Until.After(ends[k.ID]) {
-			ends[k.ID] = k.Until
-		}
+	for id, k := range all.Longest(d) {
+		ends[id] = k.Until
 	}
 	return ends
 }
@@ -143,8 +152,15 @@ func Release(ctx context.Context, d *sealed.Documents, id object.SnapshotID, now
 	if err := all.Delete(ctx, d); err != nil {
 		return false, err
 	}
-	// A keep that has just ended tells the next prune that this old backup is no sign of a mistyped policy.
-	// If a full store refuses it, that prune at worst asks for --allow-large.
-	_ = Put(ctx, d, Keep{ID: id, Until: now, At: now})
+	_ = NoteRelease(ctx, d, id, now) // if a full store refuses it, the prune at worst asks for --allow-large
 	return true, nil
 }
+
+// NoteRelease stores a keep that ends at once. It tells the next prune that this old backup is no sign of a
+// mistyped policy, and that a file with a guessed date can go.
+func NoteRelease(ctx context.Context, d *sealed.Documents, id object.SnapshotID, now time.Time) error {
+	return Put(ctx, d, Keep{ID: id, Until: now, At: now})
+}
+
+// IsRelease reports whether NoteRelease has stored the keep.
+func (k Keep) IsRelease() bool { return k.ID != "" && k.Until.Equal(k.At) }

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/crondir"
 )
 
 const (
@@ -28,61 +29,62 @@ type archiveNote struct {
 
 type archivedNote struct {
 	ID object.SnapshotID `json:"id"`
-	FileFacts
-}
-
-// FileFacts are what an import knows about a file. They are zero if its note is lost or not trusted.
-type FileFacts struct {
-	// Name is its path below the imported directory, and Time when it was written.
-	Name string    `json:"name"`
-	Time time.Time `json:"file_time"`
-	// SHA256 is that of its database.
-	SHA256 object.SHA256 `json:"sha256"`
-	// Stamps identify the files that had this database, by path, size and modification time.
-	Stamps []string `json:"stamps"`
+	crondir.FileFacts
 }
 
 // An ArchivedFile is a snapshot file that was imported from a directory.
 type ArchivedFile struct {
 	Entry repo.Entry
-	FileFacts
+	crondir.FileFacts
+
+	directory string // of DatedDirectory, which is too slow to repeat for each added file
 }
 
 // NewArchivedFile describes the file that a manifest stores.
-func NewArchivedFile(m *manifest.Manifest, facts FileFacts) ArchivedFile {
-	return ArchivedFile{repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID}, facts}
+func NewArchivedFile(m *manifest.Manifest, facts crondir.FileFacts) ArchivedFile {
+	e := repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID}
+	return ArchivedFile{Entry: e, FileFacts: facts}
 }
 
 // Import describes the file as any other imported one.
 func (f ArchivedFile) Import() Import {
-	return Import{ID: f.Entry.ID, Timeline: f.Entry.Timeline, FileTime: f.Time, Rank: SetAside}
+	return Import{
+		ID: f.Entry.ID, Timeline: f.Entry.Timeline, Revision: f.Entry.Revision, Rank: SetAside,
+		FileTime: f.Time, IsGuess: f.IsGuess(),
+	}
 }
 
 // An Archive has the files that were imported from directories. It is no part of the History.
 type Archive struct {
-	// Files are in the order of their own dates.
+	// Files are in the order of their own dates, including the guesses; see OrderFiles.
 	Files []ArchivedFile
 
 	repo *repo.Repo
 }
 
-// ReadArchive reads one note for every 500 files, and makes no request if the catalog has none.
+// ReadArchive reads two notes for every 500 files, and makes no request if the catalog has none.
 func ReadArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*Archive, error) {
 	c = ArchiveOf(c)
-	facts := map[object.SnapshotID]FileFacts{}
+	facts := map[object.SnapshotID]crondir.FileFacts{}
 	for _, t := range timelinesOf(c) {
 		note, _, err := getSigned[archiveNote](ctx, &History{repo: r}, noteKey(t, archiveKind), archiveKind)
+		var dates *datesNote
+		if err == nil {
+			dates, _, err = getSigned[datesNote](ctx, &History{repo: r}, noteKey(t, datesKind), datesKind)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("read the dates of the imported files: %w", err)
 		}
 		for _, f := range cmp.Or(note, new(archiveNote)).Files {
+			f.Basis = cmp.Or(dates, new(datesNote)).basisOf(f)
 			facts[f.ID] = f.FileFacts
 		}
 	}
 	a := &Archive{repo: r}
 	for _, e := range c.Backups() {
-		a.Files = append(a.Files, ArchivedFile{e, facts[e.ID]})
+		a.Files = append(a.Files, ArchivedFile{e, facts[e.ID], facts[e.ID].DatedDirectory()})
 	}
+	a.markSharedDates()
 	a.sortByDate()
 	return a, nil
 }
@@ -142,20 +144,27 @@ func (a *Archive) NoteCopy(ctx context.Context, f ArchivedFile, stamp string) (A
 // NoteFile records a file, before its manifest is written.
 func (a *Archive) NoteFile(ctx context.Context, file ArchivedFile) error {
 	a.Files = slices.DeleteFunc(a.Files, func(f ArchivedFile) bool { return f.Entry.ID == file.Entry.ID })
+	file.directory = file.DatedDirectory()
 	a.Files = append(a.Files, file)
+	a.markSharedDates()
 	a.sortByDate()
 	t := file.Entry.Timeline
 	note := archiveNote{At: time.Now().UTC()}
+	dates := datesNote{At: note.At}
 	// Earlier releases know no archive. This note makes them set its files aside.
 	earlier := filesNote{Rank: SetAside}
 	for _, f := range a.Files {
 		if f.Entry.Timeline == t {
 			note.Files = append(note.Files, archivedNote{f.Entry.ID, f.FileFacts})
+			dates.Files = append(dates.Files, dateNote{f.Entry.ID, f.Time, f.Basis})
 			earlier.Files = append(earlier.Files, fileNote{f.Entry.ID, f.Time})
 		}
 	}
 	slices.SortFunc(earlier.Files, func(x, y fileNote) int { return cmp.Compare(x.ID, y.ID) })
 	if err := putNote(ctx, a.repo, noteKey(t, filesKind), filesKind, earlier); err != nil {
+		return err
+	}
+	if err := putNote(ctx, a.repo, noteKey(t, datesKind), datesKind, dates); err != nil {
 		return err
 	}
 	return putNote(ctx, a.repo, noteKey(t, archiveKind), archiveKind, note)

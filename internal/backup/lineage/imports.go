@@ -9,7 +9,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/term"
+	"etcd-steward/internal/backup/archived"
 )
 
 // Rank is what an imported file counts for.
@@ -45,8 +45,11 @@ type fileNote struct {
 type Import struct {
 	ID       object.SnapshotID
 	Timeline object.Timeline
-	// FileTime is when the file claimed to be written; zero if that is unknown.
+	Revision object.Revision
+	// FileTime is when the file claimed to be written; zero if that is unknown. IsGuess is set unless it is a
+	// date from the file's name.
 	FileTime time.Time
+	IsGuess  bool
 	Rank     Rank
 	// Contradicts is that of Placement.
 	Contradicts bool
@@ -59,6 +62,9 @@ type Import struct {
 // IsSupplied reports whether a person has supplied the file. steward itself has made the others.
 func (i Import) IsSupplied() bool { return i.Member == "" && !i.OfSurvivor }
 
+// Import lets OrderFiles take an Import itself.
+func (i Import) Import() Import { return i }
+
 func (i Import) String() string {
 	if i.OfSurvivor {
 		return "the data of a surviving member, saved for a restore"
@@ -69,7 +75,7 @@ func (i Import) String() string {
 	if i.FileTime.IsZero() {
 		return "an imported file: the age of its data is unknown"
 	}
-	return "an imported file, which claims to be of " + term.Time(i.FileTime)
+	return "an imported file, which claims to be of " + archived.Date(i.FileTime, i.IsGuess)
 }
 
 // IsImport reports whether a backup was made of a file, not streamed from a member.
@@ -121,7 +127,8 @@ func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) 
 		at, noted := times[e.ID]
 		if noted || l.hasOnlyImports() {
 			l.files = append(l.files, Import{
-				ID: e.ID, Timeline: t, FileTime: at, Rank: l.rank, Member: member,
+				ID: e.ID, Timeline: t, Revision: e.Revision, FileTime: at, IsGuess: true, Rank: l.rank,
+				Contradicts: l.contradicts, Member: member,
 			})
 		}
 	}
@@ -155,6 +162,14 @@ func (h *History) ImportOf(id object.SnapshotID) (file Import, found bool) {
 		return Import{}, false
 	}
 	return all[i], true
+}
+
+// IsUndated reports whether the time of its import is no date for a file of `--from-file`: it is older than
+// the backups or of another cluster, or it claims to be over a day old. Any other is a job's new snapshot.
+func (h *History) IsUndated(f Import) bool {
+	isOld := !f.FileTime.IsZero() && f.ID.Time().Sub(f.FileTime) > 24*time.Hour
+	isAside := f.Rank == SetAside && !f.Contradicts || f.Rank == "" && h.Aside(f.Timeline)
+	return f.IsSupplied() && (isOld || isAside)
 }
 
 // DataTime returns when a backup was stored, or the earlier date of the file that it was imported from.

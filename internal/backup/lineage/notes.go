@@ -39,6 +39,7 @@ const (
 	doubtsKind  = "doubts"
 	filesKind   = "files"
 	archiveKind = "archive"
+	datesKind   = "dates"
 	membersKind = "members"
 	usersKind   = "users"
 	lossesKind  = "losses"
@@ -81,7 +82,7 @@ type restoreNote struct {
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
 		filesNote | archiveNote | membersNote | usersNote | lossesNote | rollbackNote | comparedNote |
-		repo.Successor | audit.Entry
+		datesNote | repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -259,6 +260,7 @@ func writtenAt(doc []byte) time.Time {
 	var doubts doubtsNote
 	var files filesNote
 	var archive archiveNote
+	var dates datesNote
 	var members membersNote
 	var users usersNote
 	var losses lossesNote
@@ -272,6 +274,8 @@ func writtenAt(doc []byte) time.Time {
 		return users.Changes[len(users.Changes)-1].By.At
 	case sealed.Unseal(archiveKind, noteFormat, doc, &archive) == nil:
 		return archive.At
+	case sealed.Unseal(datesKind, noteFormat, doc, &dates) == nil:
+		return dates.At
 	case sealed.Unseal(lossesKind, noteFormat, doc, &losses) == nil && len(losses.Losses) > 0:
 		return losses.Losses[len(losses.Losses)-1].At
 	case sealed.Unseal(acceptKind, noteFormat, doc, &accepted) == nil:

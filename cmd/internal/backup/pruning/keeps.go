@@ -4,14 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/keep"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
@@ -29,6 +36,8 @@ func NoteDaemon(ctx context.Context, r *repo.Repo, host string) {
 	putNote(ctx, r, daemonKey(host), time.Now())
 }
 
+var errOlder = errors.New("an older steward prunes")
+
 // CheckKeeps returns why a prune may remove a kept backup; nil if the last prune honoured keeps, and so does
 // every daemon that may run the next one.
 func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
@@ -42,7 +51,7 @@ func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
 	for _, d := range daemons {
 		isMaster := d.Records || d.BackupMaxAge > 0
 		if at, _ := readNote(ctx, r, daemonKey(d.Host), now); at.IsZero() && (!hardened || !isMaster) {
-			return fmt.Errorf("%s may prune, and its stewardd seems to be older", d.Host)
+			return fail.Mark(fmt.Errorf("%s may prune, and its stewardd seems to be older", d.Host), errOlder)
 		}
 	}
 	id, _ := r.Identity()
@@ -51,23 +60,69 @@ func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
 	case now.Sub(last) > retention.PruneGap:
 		return errors.New("cannot tell which steward prunes: the store notes no prune in the last eight days")
 	case last.After(honoured):
-		return fmt.Errorf("the prune of %s was that of an older steward", term.Time(last))
+		return fail.Mark(fmt.Errorf("the prune of %s was that of an older steward", term.Time(last)), errOlder)
 	}
 	return nil
 }
 
-// AwaitRemoval returns once no prune can still be removing a backup whose keeps it has listed before this
-// call. A prune lists them just before each removal, so a longer prune need not end.
-func AwaitRemoval(ctx context.Context, r *repo.Repo, say func()) error {
-	const longestRemoval = time.Minute
-	say = sync.OnceFunc(say)
-	_, err := wait.Until(ctx, time.Second, longestRemoval, func() (bool, error) {
-		held, err := lease.Peek(ctx, r.Store(), keep.PruneLease)
-		if err != nil || held.Until.Before(time.Now()) {
-			return true, err
+// Keep stores a person's keep, and returns nil only if the backup exists and no prune will remove it. It
+// refuses a keep that the machine that prunes would ignore. It calls waiting if a prune is in the way.
+func Keep(ctx context.Context, r *repo.Repo, m *manifest.Manifest, k keep.Keep, waiting func()) error {
+	if err := refuseIgnored(ctx, r, k); err != nil {
+		return err
+	}
+	if err := keep.Put(ctx, r.Documents(), k); err != nil {
+		return err
+	}
+	waiting = sync.OnceFunc(waiting)
+	isClear, err := wait.Until(ctx, time.Second, pruneWait, func() (bool, error) {
+		removing, err := prune.PlansOf(r).Removing(ctx, m.ID, k.At)
+		if removing {
+			waiting()
 		}
-		say()
-		return false, nil
+		return !removing, err
 	})
+	if err != nil {
+		return err
+	}
+	if !isClear {
+		return fail.Refused(fmt.Errorf("an unfinished prune may be removing backup %s", m.ID),
+			hint.F("repeat the keep once it has ended; to finish an interrupted one: {steward backup prune}"))
+	}
+	_, err = r.Inspect(ctx, repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID})
+	if errors.Is(err, store.NotFound) {
+		return fail.New(fail.Wanting, fmt.Errorf("a prune has removed backup %s", m.ID),
+			hint.F("withdraw the keep with {steward backup release %s}, and keep another backup", m.ID))
+	}
 	return err
+}
+
+// pruneWait is how long a keep waits for a prune.
+const pruneWait = time.Minute
+
+func refuseIgnored(ctx context.Context, r *repo.Repo, k keep.Keep) error {
+	again := hint.F("{steward backup keep %s --for %s}", k.ID, lengthOf(k))
+	p := r.Trust()
+	isOutsider := p.IsOutsider()
+	if p != nil && p.RosterKey == (trust.Key{}) && !p.Decided() { // as on a machine with only the store's URL
+		_, err := roster.Read(ctx, r.Documents(), p.RosterKey)
+		isOutsider = errors.Is(err, roster.ErrForeign) || errors.Is(err, roster.ErrUnusable)
+		if !isOutsider && !errors.Is(err, roster.ErrMissing) {
+			return err
+		}
+	}
+	if isOutsider {
+		return fail.Refused(errors.New("the machines that prune do not trust this one, and would ignore its keep"),
+			hint.F("as root on a master: %s", again.Elsewhere()))
+	}
+	if err := CheckKeeps(ctx, r, k.At); errors.Is(err, errOlder) {
+		return fail.Refused(fmt.Errorf("%w; steward 0.5.0 and earlier remove kept backups", err),
+			hint.F("upgrade every machine that prunes, run {steward backup prune} on one, then: %s", again))
+	}
+	return nil
+}
+
+// lengthOf returns the length of a keep in days, rounded up.
+func lengthOf(k keep.Keep) string {
+	return fmt.Sprintf("%.0fd", math.Ceil(k.Until.Sub(k.At).Hours()/24))
 }

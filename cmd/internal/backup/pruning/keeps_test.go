@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/backup/keep"
 )
@@ -55,18 +54,4 @@ func TestKeptIsNotOverdue(t *testing.T) {
 		m.must(keep.Put(t.Context(), m.repo.Documents(), k))
 	}
 	m.wantLapse(20*day, "")
-}
-
-func TestAwaitRemoval(t *testing.T) {
-	m := newMachine(t, lastTwo+turnOn)
-	ctx := t.Context()
-	m.must(AwaitRemoval(ctx, m.repo, func() { t.Error("it waits without a prune") }))
-	held, _, err := lease.Take(ctx, m.repo.Store(), keep.PruneLease,
-		lease.Claim{Holder: "janitor", Tick: time.Now(), TTL: time.Hour})
-	m.must(err)
-	hasWaited := false
-	m.must(AwaitRemoval(ctx, m.repo, func() { hasWaited = true; m.must(held.Release(ctx)) }))
-	if !hasWaited {
-		t.Error("it has not waited for the prune")
-	}
 }

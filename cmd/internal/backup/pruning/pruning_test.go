@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 )
@@ -305,6 +306,11 @@ func TestImports(t *testing.T) {
 	m.wantBackups(10, 11, 1, 1, 1)
 	m.backUp(first, 12, 3*time.Hour)
 	m.backUp(first, 13, 2*time.Hour)
+	m.pruneIn(31 * day) // the time of the import says nothing about their age
+	m.wantBackups(1, 1, 1, 12, 13)
+	for _, e := range m.catalog().Backups()[:3] {
+		m.must(keep.NoteRelease(t.Context(), m.repo.Documents(), e.ID, time.Now()))
+	}
 	m.pruneIn(29 * day)
 	m.wantBackups(1, 1, 1, 12, 13)
 	m.pruneIn(31 * day)

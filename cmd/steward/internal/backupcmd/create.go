@@ -45,7 +45,7 @@ an encrypted one needs --identity.
 
 --from-dir imports every snapshot below a directory, and skips those that the store already has.
 These files never become the default restore point. They are kept for 30 days, and then by their
-own dates. It exits with 3 if a file fails. See docs/start/from-cron.md.`,
+own dates. A file whose date is a guess stays until you release it. It exits with 3 if a file fails. See docs/start/from-cron.md.`,
 		Examples: []string{
 			"steward backup create",
 			`steward backup create --keep 90d --note "before 1.35"`,
@@ -96,11 +96,11 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if o.keep.length > 0 {
 		r, err := s.IntactRepository(ctx)
 		if err == nil {
-			kept, err = o.keep.put(ctx, s, r, m.ID)
+			kept, err = o.keep.put(ctx, s, r, m)
 		}
 		if err != nil {
 			return fail.Hint(fmt.Errorf("backup %s is stored, but not kept: %w", m.ID, err),
-				hint.F("{steward backup keep %s --for %q}", m.ID, o.keep.typed))
+				fail.AdviceOf(err).Or(hint.F("{steward backup keep %s --for %q}", m.ID, o.keep.typed)))
 		}
 	}
 	if o.setAside != "" {

@@ -16,8 +16,10 @@ import (
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/archiving"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -74,6 +76,9 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 		report.add(s.Call, r)
 	}
 	report.excuseMembers()
+	if err := keep.Guesses(held, d.job.Repo.Documents(), report.markGuesses(d.archive)...); err != nil {
+		return err
+	}
 	return report.conclude(s, len(inv.Catalog.Backups()) > 0)
 }
 
@@ -103,7 +108,8 @@ func holdImport(ctx context.Context, r *repo.Repo) (held context.Context, releas
 func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport, error) {
 	r := fileReport{File: f.Name, Result: fileIgnored, Reason: f.Ignored}
 	same, isKnown := d.archive.WithStamp(f.Stamp)
-	if isKnown && !crondir.MayBeMisread(same.FileFacts, d.listed.Location()) {
+	isNamed := same.Basis == crondir.ByModification && f.Date(f.Modified, d.listed).Basis == crondir.ByName
+	if isKnown && !isNamed && !crondir.MayBeMisread(same.FileFacts, d.listed.Location()) {
 		return r.stored(fileKnown, same), nil
 	}
 	if f.Ignored != "" {
@@ -128,15 +134,18 @@ func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport
 	}
 	if isKnown {
 		if f.Corrects(same.FileFacts, date, d.listed.Location()) {
-			r.FormerTime, same.Name, same.Time = same.Time, f.Name, date.Time
+			if !same.Time.Equal(date.Time) {
+				r.FormerTime = same.Time
+			}
+			same.Name, same.Time, same.Basis = f.Name, date.Time, date.Basis
 		}
 		same, err = d.archive.NoteCopy(ctx, same, f.Stamp)
 		return r.stored(fileKnown, same), err
 	}
-	facts := lineage.FileFacts{
-		Name: f.Name, Time: date.Time, SHA256: opened.SHA256, Stamps: []string{f.Stamp},
+	facts := crondir.FileFacts{
+		Name: f.Name, Time: date.Time, Basis: date.Basis, SHA256: opened.SHA256, Stamps: []string{f.Stamp},
 	}
-	*aside.Of(&d.job) = &crondir.Addition{Archive: d.archive, File: opened, Facts: facts}
+	*aside.Of(&d.job) = &archiving.Addition{Archive: d.archive, File: opened, Facts: facts}
 	m, err := backup.Import(ctx, d.job)
 	if m == nil && fail.ExitCode(err) == fail.Wanting {
 		return d.judgeFailure(ctx, f, err)

@@ -26,9 +26,6 @@ const (
 	fileFailed   fileResult = "failed"
 )
 
-// copiedWithin is the distance between modification times that no schedule explains.
-const copiedWithin = time.Minute
-
 // A fileReport says what became of one entry of an imported directory.
 type fileReport struct {
 	File     string            `json:"file"`
@@ -37,8 +34,10 @@ type fileReport struct {
 	ID       object.SnapshotID `json:"id,omitempty"`
 	Revision object.Revision   `json:"revision,omitempty"`
 	FileTime time.Time         `json:"file_time,omitzero"`
-	// DatedBy is empty for a file that was not read.
+	// DatedBy is empty for a file that is not stored.
 	DatedBy crondir.Basis `json:"dated_by,omitempty"`
+	// IsGuess means that no prune removes the file until it is released.
+	IsGuess bool `json:"guessed_date,omitempty"`
 	// Ambiguous means that the name has a date with several readings.
 	Ambiguous bool `json:"ambiguous_date,omitempty"`
 	// FormerTime is the stored date that this import has replaced.
@@ -54,7 +53,7 @@ func (r fileReport) stored(result fileResult, f lineage.ArchivedFile) fileReport
 	r.Result = result
 	r.ID = f.Entry.ID
 	r.Revision = f.Entry.Revision
-	r.FileTime = f.Time
+	r.FileTime, r.DatedBy, r.IsGuess = f.Time, f.Basis, f.IsGuess()
 	r.KeptUntil = f.Entry.ID.Time().Add(archived.KeptFor).UTC()
 	return r
 }
@@ -68,11 +67,27 @@ type dirReport struct {
 func (d *dirReport) add(c *command.Call, r fileReport) {
 	d.Files = append(d.Files, r)
 	if r.Result == fileImported {
-		c.Note("imported %s: revision %d of %s", r.File, r.Revision, term.Time(r.FileTime))
+		c.Note("imported %s: revision %d of %s", r.File, r.Revision, archived.Date(r.FileTime, r.IsGuess))
 	}
 	if !r.FormerTime.IsZero() {
 		c.Note("corrected the date of %s: %s, not %s", r.File, term.Time(r.FileTime), term.Time(r.FormerTime))
 	}
+}
+
+// markGuesses returns the stored files whose dates are guesses. A later file can show that, or correct it.
+func (d *dirReport) markGuesses(a *lineage.Archive) (guessed []object.SnapshotID) {
+	byID := map[object.SnapshotID]lineage.ArchivedFile{}
+	for _, f := range a.Files {
+		if byID[f.Entry.ID] = f; f.IsGuess() {
+			guessed = append(guessed, f.Entry.ID)
+		}
+	}
+	for i, r := range d.Files {
+		if f, ok := byID[r.ID]; ok {
+			d.Files[i] = r.stored(r.Result, f)
+		}
+	}
+	return guessed
 }
 
 // excuseMembers ignores each unusable data directory that has a stored snapshot beside it. kubespray puts the
@@ -99,11 +114,6 @@ func (d *dirReport) conclude(s *command.Session, hasBackups bool) error {
 	if err := s.Answer(d, d.print); err != nil {
 		return err
 	}
-	if n := d.countCopied(); n > 0 {
-		s.Alert("%d files have no clear date in their names, and nearly the same modification time.", n)
-		s.Note("  If a copy has reset it, import the originals or a `cp -a` of them, which corrects the dates.")
-		s.Note("  So does a new name with the year first. -o json names the files.")
-	}
 	stored, failed := d.with(fileImported, fileKnown), d.with(fileFailed)
 	if len(stored) > 0 && !hasBackups {
 		s.Note("the store has no backup of the running cluster yet: %s", hint.F("{steward backup create}"))
@@ -124,7 +134,6 @@ func (d *dirReport) print(p *term.Page) {
 		fields = append(fields, "Skipped", term.Counted(n, "file", "files")+" that the store already has")
 	}
 	fields = append(fields, screen.Repeated("Ignored", describeByReason(d.with(fileIgnored)))...)
-	fields = append(fields, screen.Repeated("Undated", describeByReason(d.undated()))...)
 	var failures []string
 	for _, r := range d.with(fileFailed) {
 		if strings.Contains(r.Reason, r.File) {
@@ -134,27 +143,40 @@ func (d *dirReport) print(p *term.Page) {
 		}
 	}
 	fields = append(fields, screen.Repeated("FAILED", failures)...)
-	if stored := d.with(fileImported, fileKnown); len(stored) > 0 {
-		first := slices.MinFunc(stored, func(a, b fileReport) int { return a.KeptUntil.Compare(b.KeptUntil) })
-		slices.SortFunc(stored, func(a, b fileReport) int { return a.FileTime.Compare(b.FileTime) })
+	stored := d.with(fileImported, fileKnown)
+	if dated := slices.DeleteFunc(slices.Clone(stored), func(r fileReport) bool { return r.IsGuess }); len(dated) > 0 {
+		first := slices.MinFunc(dated, func(a, b fileReport) int { return a.KeptUntil.Compare(b.KeptUntil) })
+		slices.SortFunc(dated, func(a, b fileReport) int { return a.FileTime.Compare(b.FileTime) })
 		fields = append(fields,
-			"Dates", term.Time(stored[0].FileTime)+" to "+term.Time(stored[len(stored)-1].FileTime),
+			"Dates", term.Time(dated[0].FileTime)+" to "+term.Time(dated[len(dated)-1].FileTime),
 			"Kept", fmt.Sprintf("until %s; then the retention policy decides by these dates",
-				first.KeptUntil.Format(time.DateOnly)),
-			"Restore", "only with --id; the default restore point is unchanged")
+				first.KeptUntil.Format(time.DateOnly)))
+	}
+	if guessed := d.undated(); len(guessed) > 0 {
+		fields = append(fields, screen.Repeated("Undated", append(describeByReason(guessed), keptUntilReleased))...)
+	}
+	if len(stored) > 0 {
+		fields = append(fields, "Restore", "only with --id; the default restore point is unchanged")
 	}
 	p.Fields(fields...)
 }
 
-// undated returns the files that this import has dated by their modification time, with the reason.
+const keptUntilReleased = "a file whose date is a guess stays until `steward backup release ID`"
+
+// undated returns the files whose dates are guesses, with the reason.
 func (d *dirReport) undated() (files []fileReport) {
 	for _, r := range d.Files {
-		if r.Reason = "no date in the name: the modification time counts"; r.Ambiguous {
-			r.Reason = "ambiguous date: the modification time counts"
+		switch {
+		case !r.IsGuess:
+			continue
+		case r.DatedBy == crondir.ByDirectory:
+			r.Reason = "several files have the date of their directory"
+		case r.Ambiguous:
+			r.Reason = "ambiguous date in the name"
+		default:
+			r.Reason = "no clear date in the name"
 		}
-		if r.DatedBy == crondir.ByModification && (r.Result == fileImported || !r.FormerTime.IsZero()) {
-			files = append(files, r)
-		}
+		files = append(files, r)
 	}
 	return files
 }
@@ -170,19 +192,4 @@ func describeByReason(files []fileReport) (lines []string) {
 		lines = append(lines, fmt.Sprintf("%s (%s)", first.File, first.Reason))
 	}
 	return lines
-}
-
-// countCopied counts the new files whose dates are probably those of a copy.
-func (d *dirReport) countCopied() (n int) {
-	var times []time.Time
-	for _, r := range d.undated() {
-		times = append(times, r.FileTime)
-	}
-	slices.SortFunc(times, time.Time.Compare)
-	for i, t := range times {
-		if i > 0 && t.Sub(times[i-1]) < copiedWithin || i+1 < len(times) && times[i+1].Sub(t) < copiedWithin {
-			n++
-		}
-	}
-	return n
 }

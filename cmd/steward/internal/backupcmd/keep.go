@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/backup/pruning"
@@ -48,6 +49,7 @@ func releaseCommand() *command.Spec {
 		Summary:  "leave a kept backup to the retention again",
 		Args:     "ID",
 		Help:     `The next prune may remove the backup. Releasing needs the janitor's right to delete.`,
+		Details:  `An imported file whose date is a guess stays until you release it. See docs/start/from-cron.md.`,
 		Examples: []string{"steward backup release 01K3ABCDEFGHJKMNPQRSTVWXYZ"},
 		Uses:     command.Store,
 		Changes:  command.ChangesBackups,
@@ -96,13 +98,7 @@ func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	k, err := o.put(ctx, s, r, d.Manifest.ID)
-	if err == nil {
-		err = pruning.AwaitRemoval(ctx, r, func() { s.Note("a prune is running; waiting up to a minute for it") })
-	}
-	if m := d.Manifest; err == nil { // a prune may have removed the backup meanwhile
-		_, err = r.Inspect(ctx, repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID})
-	}
+	k, err := o.put(ctx, s, r, d.Manifest)
 	if err != nil {
 		return err
 	}
@@ -110,12 +106,13 @@ func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // put keeps a backup, and returns the keep that is then in force, which may be an earlier and longer one.
-func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo, id object.SnapshotID) (
+func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo, m *manifest.Manifest) (
 	keep.Keep, error,
 ) {
-	now := time.Now()
+	id, now := m.ID, time.Now()
 	k := keep.Keep{ID: id, At: now, Until: now.Add(o.length), Note: o.note}
-	if err := keep.Put(ctx, r.Documents(), k); err != nil {
+	err := pruning.Keep(ctx, r, m, k, func() { s.Note("a prune is running; waiting up to a minute for it") })
+	if err != nil {
 		return k, err
 	}
 	kept, err := keep.InForce(ctx, r.Documents(), now)
@@ -125,9 +122,6 @@ func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo,
 	}
 	if kept[i].Until.Sub(k.Until) > time.Second {
 		s.Note("a longer keep stays; to shorten it, first: %s", hint.F("{steward backup release %s}", id))
-	}
-	if r.Trust().IsOutsider() {
-		s.Alert("other machines do not trust this one, so their prunes ignore the keep: repeat it on a master")
 	}
 	warnOfOlderPrunes(ctx, s, r)
 	return kept[i], nil
@@ -157,6 +151,11 @@ func release(ctx context.Context, s *command.Session) error {
 	if errors.Is(err, store.Denied) {
 		return fail.Hint(err, hint.Plain("use the keys of the janitor role (docs/reference/security.md)"))
 	}
+	if err == nil {
+		var isGuess bool
+		isGuess, err = releaseGuess(ctx, s, r, id)
+		released = released || isGuess
+	}
 	if err != nil {
 		return err
 	}
@@ -170,6 +169,22 @@ func release(ctx context.Context, s *command.Session) error {
 			p.Line("%s was not kept in %s; nothing was changed", id, r.Store())
 		}
 	})
+}
+
+// releaseGuess reports whether a backup is a file whose date is a guess, and lets the next prune remove it.
+func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id object.SnapshotID) (bool, error) {
+	c, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	guessed, err := lineage.Guessed(ctx, r, c)
+	if err != nil || !slices.Contains(guessed, id) {
+		return false, err
+	}
+	if r.Trust().IsOutsider() { // a janitor can be one, so this is no refusal
+		s.Alert("other machines do not trust this one, so only its own prune removes the file")
+	}
+	return true, keep.NoteRelease(ctx, r.Documents(), id, time.Now())
 }
 
 func keptLine(p *term.Page, k keep.Keep) { p.Line("%s is kept until %s", k.ID, term.Time(k.Until)) }

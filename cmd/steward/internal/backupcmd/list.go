@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
@@ -155,7 +156,11 @@ func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.T
 			if imports[imported].Member != "" {
 				problem = "another history"
 			}
-			t.Note(string(b.ID), imports[imported].String())
+			note := imports[imported].String()
+			if h.IsUndated(imports[imported]) {
+				note += "; " + keptUntilReleased
+			}
+			t.Note(string(b.ID), note)
 		} else if b.NoQuorum {
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
@@ -171,6 +176,7 @@ func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.T
 }
 
 // byOwnDates gives imported files their own dates in place of the time of their import, and moves them there.
+// Those dates are guesses, so the files of one cluster follow their revisions.
 func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup {
 	rows = slices.Clone(rows)
 	for _, file := range imports {
@@ -187,6 +193,14 @@ func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup 
 		}
 		rows = slices.Insert(rows, to, row)
 	}
+	slices.Reverse(rows)
+	archived.Order(rows, func(b verify.Backup) archived.Position {
+		if slices.ContainsFunc(imports, func(f lineage.Import) bool { return f.ID == b.ID && f.IsSupplied() }) {
+			return archived.Position{Cluster: b.Timeline.Cluster.String(), Revision: b.Revision, IsGuess: true}
+		}
+		return archived.Position{}
+	})
+	slices.Reverse(rows)
 	return rows
 }
 

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// archiveListing has the files that were imported from directories, by their own dates, the newest first.
+// archiveListing has the files that were imported from directories, the newest first.
 type archiveListing struct {
 	Files []archiveRow `json:"files"`
 	// Older counts the files that are not shown.
@@ -25,6 +25,8 @@ type archiveRow struct {
 	verify.Backup
 	File     string    `json:"file,omitempty"`
 	FileTime time.Time `json:"file_time,omitzero"`
+	// IsGuess means that no prune removes the file until it is released.
+	IsGuess bool `json:"guessed_date,omitempty"`
 	// KeptUntil is when the retention policy begins to apply.
 	KeptUntil time.Time `json:"kept_until"`
 }
@@ -33,6 +35,9 @@ type archiveRow struct {
 func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*archiveListing, error) {
 	a, err := lineage.ReadArchive(ctx, r, c)
 	if err != nil || len(a.Files) == 0 {
+		return nil, err
+	}
+	if err := lineage.OrderFiles(ctx, r, a.Files); err != nil {
 		return nil, err
 	}
 	l := new(archiveListing)
@@ -44,7 +49,7 @@ func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (
 	l.Files = make([]archiveRow, len(shown))
 	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f lineage.ArchivedFile) (err error) {
 		until := f.Entry.Time().Add(archived.KeptFor)
-		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, KeptUntil: until}
+		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, IsGuess: f.IsGuess(), KeptUntil: until}
 		l.Files[i].Backup, err = verify.Inspect(ctx, r, c, f.Entry)
 		return err
 	})
@@ -63,13 +68,20 @@ func archiveTable(p *term.Page, l *archiveListing) {
 			problem = "BAD"
 			t.Note(string(f.ID), f.Problem)
 		}
-		t.Row(f.ID, term.Time(f.FileTime), f.Revision, term.Bytes(f.Size), term.Count(f.Keys), f.EtcdVersion,
-			f.KeptUntil.Format(time.DateOnly), problem, term.Shortened(f.File, room))
+		until := f.KeptUntil.Format(time.DateOnly)
+		if f.IsGuess {
+			until = "released"
+		}
+		t.Row(f.ID, archived.Date(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size), term.Count(f.Keys), f.EtcdVersion,
+			until, problem, term.Shortened(f.File, room))
 	}
 	if p.String() != "" {
 		p.Line("")
 	}
 	p.Table(t)
+	if hasGuess(l.Files) {
+		p.Line("%s", keptUntilReleased)
+	}
 	if l.Older > 0 {
 		p.Line("%s not shown: --all, or --last N", term.Counted(l.Older, "older file", "older files"))
 	}
@@ -78,7 +90,7 @@ func archiveTable(p *term.Page, l *archiveListing) {
 // roomForNames returns the columns that a terminal has beside the ID and the time. With longer names, the
 // table would split in two.
 func roomForNames(p *term.Page, files []archiveRow) int {
-	const idAndTime, problem, least = 50, 9, 20
+	const idAndTime, guess, problem, least = 50, 8, 9, 20
 	if p.Width == 0 || p.Wide {
 		return math.MaxInt
 	}
@@ -86,5 +98,12 @@ func roomForNames(p *term.Page, files []archiveRow) int {
 	if slices.ContainsFunc(files, func(f archiveRow) bool { return f.Problem != "" }) {
 		room -= problem
 	}
+	if hasGuess(files) {
+		room -= guess
+	}
 	return max(room, least)
+}
+
+func hasGuess(files []archiveRow) bool {
+	return slices.ContainsFunc(files, func(f archiveRow) bool { return f.IsGuess })
 }
