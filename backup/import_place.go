@@ -84,7 +84,9 @@ func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.
 // members alone, which must do for a role that cannot write notes.
 func (o *ImportOptions) noteImport(ctx context.Context, p importPlace, id object.SnapshotID, at time.Time,
 ) error {
-	file := lineage.Import{ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts}
+	file := lineage.Import{
+		ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts,
+	}
 	err := p.history.NoteImport(ctx, file)
 	if !o.Survivor && p.history.IsUndated(file) {
 		_ = keep.Guesses(ctx, o.Repo.Documents(), id) // this release's prune does not need it

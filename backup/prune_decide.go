@@ -61,9 +61,8 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	whole := lineage.WithArchive(catalog)
 	// The files come first: a plan checks that one of the last backups that it keeps exists.
 	res.addBackups(whole.Backups(), slices.Concat(files, decisions), now)
-	keptUntil := keeps.Ends(o.Repo.Documents())
 	for _, e := range o.abandonedUploads(whole, now) {
-		if !keptUntil[e.ID].After(now) { // the data can be restored by hand without its manifest
+		if !keeps.Ends(o.Repo.Documents())[e.ID].After(now) { // its data can be restored by hand
 			res.Remove = append(res.Remove, fateOf(e, []string{"upload unfinished for a day"}))
 		}
 	}

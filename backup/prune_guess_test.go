@@ -55,7 +55,8 @@ func (r *keepRig) importFiles(files []cronFile, rnd *rand.Rand) {
 	dir, ctx, byName := r.TempDir(), r.Context(), map[string]cronFile{}
 	for _, f := range files {
 		path := filepath.Join(dir, f.name)
-		modified := []time.Time{f.written, r.now, r.now.Add(-time.Duration(rnd.IntN(90)) * time.Minute)}[rnd.IntN(3)]
+		copied := r.now.Add(-time.Duration(rnd.IntN(90)) * time.Minute)
+		modified := []time.Time{f.written, r.now, copied}[rnd.IntN(3)]
 		r.check(os.MkdirAll(filepath.Dir(path), 0o700))
 		r.check(os.WriteFile(path, nil, 0o600))
 		r.check(os.Chtimes(path, modified, modified))
@@ -69,7 +70,8 @@ func (r *keepRig) importFiles(files []cronFile, rnd *rand.Rand) {
 		m, data := repotest.NewManifest(a.TimelineFor(f.revision), f.revision, r.now)
 		m.Source.Members = []manifest.ClusterMember{{Name: "m", PeerURLs: []string{f.peer}}}
 		r.check(r.repo.PutData(ctx, m, repotest.Source(data)))
-		r.check(a.NoteFile(ctx, lineage.NewArchivedFile(m, crondir.FileFacts{Name: f.name, Time: date.Time, Basis: date.Basis})))
+		facts := crondir.FileFacts{Name: f.name, Time: date.Time, Basis: date.Basis}
+		r.check(a.NoteFile(ctx, lineage.NewArchivedFile(m, facts)))
 		r.check(r.repo.PutManifest(ctx, m))
 	}
 }
@@ -133,7 +135,8 @@ func TestGuessesDecideNothing(t *testing.T) {
 			released := a.Files[slices.IndexFunc(a.Files, lineage.ArchivedFile.IsGuess)].Entry
 			if round%3 != 1 {
 				r.check(keep.NoteRelease(ctx, o.Repo.Documents(), released.ID, r.now))
-				guessed = slices.DeleteFunc(guessed, func(rev object.Revision) bool { return rev == released.Revision })
+				guessed = slices.DeleteFunc(guessed,
+					func(rev object.Revision) bool { return rev == released.Revision })
 				r.wantFiles(o, slices.AppendSeq(guessed, maps.Values(newest)))
 			}
 		})

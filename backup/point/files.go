@@ -32,8 +32,9 @@ func datedFiles(ctx context.Context, inv *inventory.Inventory, h *lineage.Histor
 	return all, nil
 }
 
-// filesAround returns the last file up to a time, and the one after it. It leaves out one that is further from
-// that time than a backup on the same side. A guess can be the later date of a copy, so it searches backwards.
+// filesAround returns the last file up to a time, and the one after it. It leaves out one that is further
+// from that time than a backup on the same side. It searches backwards, since a guess can be the later date
+// of a copy.
 func filesAround(files []lineage.Import, backups []repo.Entry, at time.Time) (near []lineage.Import) {
 	n := len(files)
 	for n > 0 && !files[n-1].FileTime.Before(at.Add(typedWithin)) {

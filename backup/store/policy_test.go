@@ -39,8 +39,8 @@ func policies(t *testing.T, bucket string) map[string]map[string]any {
 	return found
 }
 
-// TestPoliciesFitIAM: a managed policy has at most 6,144 characters, without white space (IAM and STS quotas).
-// They must fit with the longest names of a bucket and a cluster, and a prefix as long.
+// TestPoliciesFitIAM: a managed policy has at most 6,144 characters, without white space (IAM and STS
+// quotas). They must fit with the longest names of a bucket and a cluster, and a prefix as long.
 func TestPoliciesFitIAM(t *testing.T) {
 	long := strings.Repeat("n", 63)
 	documented := policies(t, long)

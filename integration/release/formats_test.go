@@ -20,7 +20,7 @@ import (
 var computedKinds = map[string]string{
 	"backup/repo/marks/history.go":     `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
 	"backup/repo/sealed/board.go":      `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
-	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users|compared)Kind += "([a-z-]+)"`,
+	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users|compared|dates)Kind += "([a-z-]+)"`,
 }
 
 // inCompat are the formats that need a break, a copy or a long log. integration/compat has them: in the

@@ -73,7 +73,8 @@ func OrderFiles[File interface{ Import() Import }](ctx context.Context, r *repo.
 	for n, f := range files {
 		g.Go(func() error {
 			i := f.Import()
-			m, err := repo.ReadManifest(ctx, r, repo.Entry{Timeline: i.Timeline, Revision: i.Revision, ID: i.ID})
+			e := repo.Entry{Timeline: i.Timeline, Revision: i.Revision, ID: i.ID}
+			m, err := repo.ReadManifest(ctx, r, e)
 			if err != nil { // the file then belongs to no cluster, and its reader reports the error
 				peers[n] = []string{string(i.ID)}
 				return ctx.Err()
@@ -118,7 +119,11 @@ func linkClusters(peers [][]string) []string {
 }
 
 // Guessed returns the imported files that stay until a person releases them.
-func Guessed(ctx context.Context, r *repo.Repo, c *repo.Catalog) (ids []object.SnapshotID, _ error) {
+func Guessed(ctx context.Context, r *repo.Repo) (ids []object.SnapshotID, _ error) {
+	c, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return nil, err
+	}
 	a, err := ReadArchive(ctx, r, c)
 	if err != nil {
 		return nil, err

@@ -39,8 +39,8 @@ type race struct {
 	isHardened, isFull bool
 }
 
-// TestKeepRacesPrune: wherever a prune stands, and however long, a keep that succeeds has its backup. It fails
-// only if the prune has removed the backup, or stalls for over a minute.
+// TestKeepRacesPrune: wherever a prune stands, and however long, a keep that succeeds has its backup. It
+// fails only if the prune has removed the backup, or stalls for over a minute.
 func TestKeepRacesPrune(t *testing.T) {
 	t.Parallel()
 	for _, c := range []race{{}, {isHardened: true}, {isFull: true}} {
@@ -138,7 +138,8 @@ func TestIgnoredKeepIsRefused(t *testing.T) {
 			err := other.keepThrough(other.repo.Store(), b)
 			stored, listed := keep.List(t.Context(), master.repo.Documents(), "")
 			way := fmt.Sprintf("steward backup keep %s --for 90d", b.ID)
-			if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), way) || len(stored) > 0 {
+			isAdvised := strings.Contains(fail.AdviceOf(err).String(), way)
+			if fail.ExitCode(err) != fail.Unsafe || !isAdvised || len(stored) > 0 {
 				t.Errorf("got %v and %d keeps, want a refusal that advises %q", errors.Join(err, listed), len(stored), way)
 			}
 			if !errors.Is(err, errOlder) {

@@ -144,7 +144,8 @@ func (d *dirReport) print(p *term.Page) {
 	}
 	fields = append(fields, screen.Repeated("FAILED", failures)...)
 	stored := d.with(fileImported, fileKnown)
-	if dated := slices.DeleteFunc(slices.Clone(stored), func(r fileReport) bool { return r.IsGuess }); len(dated) > 0 {
+	dated := slices.DeleteFunc(slices.Clone(stored), func(r fileReport) bool { return r.IsGuess })
+	if len(dated) > 0 {
 		first := slices.MinFunc(dated, func(a, b fileReport) int { return a.KeptUntil.Compare(b.KeptUntil) })
 		slices.SortFunc(dated, func(a, b fileReport) int { return a.FileTime.Compare(b.FileTime) })
 		fields = append(fields,

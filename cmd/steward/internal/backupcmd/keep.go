@@ -173,11 +173,7 @@ func release(ctx context.Context, s *command.Session) error {
 
 // releaseGuess reports whether a backup is a file whose date is a guess, and lets the next prune remove it.
 func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id object.SnapshotID) (bool, error) {
-	c, err := repo.BackupCatalog(ctx, r)
-	if err != nil {
-		return false, err
-	}
-	guessed, err := lineage.Guessed(ctx, r, c)
+	guessed, err := lineage.Guessed(ctx, r)
 	if err != nil || !slices.Contains(guessed, id) {
 		return false, err
 	}

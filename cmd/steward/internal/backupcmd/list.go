@@ -195,10 +195,11 @@ func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup 
 	}
 	slices.Reverse(rows)
 	archived.Order(rows, func(b verify.Backup) archived.Position {
-		if slices.ContainsFunc(imports, func(f lineage.Import) bool { return f.ID == b.ID && f.IsSupplied() }) {
-			return archived.Position{Cluster: b.Timeline.Cluster.String(), Revision: b.Revision, IsGuess: true}
+		isFile := func(f lineage.Import) bool { return f.ID == b.ID && f.IsSupplied() }
+		if !slices.ContainsFunc(imports, isFile) {
+			return archived.Position{}
 		}
-		return archived.Position{}
+		return archived.Position{Cluster: b.Timeline.Cluster.String(), Revision: b.Revision, IsGuess: true}
 	})
 	slices.Reverse(rows)
 	return rows

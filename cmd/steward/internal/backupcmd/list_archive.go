@@ -72,8 +72,8 @@ func archiveTable(p *term.Page, l *archiveListing) {
 		if f.IsGuess {
 			until = "released"
 		}
-		t.Row(f.ID, archived.Date(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size), term.Count(f.Keys), f.EtcdVersion,
-			until, problem, term.Shortened(f.File, room))
+		t.Row(f.ID, archived.Date(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size),
+			term.Count(f.Keys), f.EtcdVersion, until, problem, term.Shortened(f.File, room))
 	}
 	if p.String() != "" {
 		p.Line("")
