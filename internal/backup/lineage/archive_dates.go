@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -57,14 +58,9 @@ const manifestReaders = 16
 // OrderFiles is archived.Order for imported files. A file does not name its cluster, so those that are linked
 // by the peer URLs of their members count as one. It reads their manifests only if the order is in doubt.
 func OrderFiles[File interface{ Import() Import }](ctx context.Context, r *repo.Repo, files []File) error {
-	clusters := map[object.SnapshotID]string{}
-	positionOf := func(f File) archived.Position {
-		i := f.Import()
-		return archived.Position{Cluster: clusters[i.ID], Revision: i.Revision, IsGuess: i.IsGuess}
-	}
-	asOne := slices.Clone(files)
-	archived.Order(asOne, positionOf)
-	if slices.EqualFunc(asOne, files, func(a, b File) bool { return a.Import().ID == b.Import().ID }) {
+	byRevision := func(a, b File) int { return cmp.Compare(a.Import().Revision, b.Import().Revision) }
+	isGuess := func(f File) bool { return f.Import().IsGuess }
+	if !slices.ContainsFunc(files, isGuess) || slices.IsSortedFunc(files, byRevision) {
 		return nil
 	}
 	peers := make([][]string, len(files))
@@ -86,10 +82,14 @@ func OrderFiles[File interface{ Import() Import }](ctx context.Context, r *repo.
 		})
 	}
 	err := g.Wait()
+	clusters := map[object.SnapshotID]string{}
 	for n, cluster := range linkClusters(peers) {
 		clusters[files[n].Import().ID] = cluster
 	}
-	archived.Order(files, positionOf)
+	archived.Order(files, func(f File) archived.Position {
+		i := f.Import()
+		return archived.Position{Cluster: clusters[i.ID], Revision: i.Revision, IsGuess: i.IsGuess}
+	})
 	return err
 }
 

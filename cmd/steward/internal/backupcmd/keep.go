@@ -151,10 +151,9 @@ func release(ctx context.Context, s *command.Session) error {
 	if errors.Is(err, store.Denied) {
 		return fail.Hint(err, hint.Plain("use the keys of the janitor role (docs/reference/security.md)"))
 	}
+	isGuess := false
 	if err == nil {
-		var isGuess bool
 		isGuess, err = releaseGuess(ctx, s, r, id)
-		released = released || isGuess
 	}
 	if err != nil {
 		return err
@@ -162,10 +161,13 @@ func release(ctx context.Context, s *command.Session) error {
 	return s.Answer(struct {
 		ID       object.SnapshotID `json:"id"`
 		Released bool              `json:"released"`
-	}{id, released}, func(p *term.Page) {
-		if released {
+	}{id, released || isGuess}, func(p *term.Page) {
+		switch {
+		case isGuess:
+			p.Line("released %s in %s; a prune may now remove this imported file", id, r.Store())
+		case released:
 			p.Line("released %s in %s; the retention applies to it again", id, r.Store())
-		} else {
+		default:
 			p.Line("%s was not kept in %s; nothing was changed", id, r.Store())
 		}
 	})
