@@ -50,6 +50,11 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	if err := confirmStaleCaches(ctx, p); err != nil {
 		return res, err
 	}
+	if o.Consent != nil {
+		if err := o.Consent(ctx); err != nil {
+			return res, err
+		}
+	}
 	db, err := os.Stat(datadir.DBPath(pl.data.built()))
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return res, err

@@ -85,6 +85,9 @@ type Options struct {
 	EndLeases datadir.Leases
 	// Inspect may be nil.
 	Inspect Inspector
+	// Consent, if set, is called once Inspect has read the proved database, before the directory is in place.
+	// An error aborts the restore.
+	Consent func(context.Context) error
 	// Served is a revision that the present cluster has reached. The repository may not know it, as that of a
 	// clone. The default bump leads past it, unless it is implausible.
 	Served revision.Revision

@@ -18,13 +18,20 @@ type Binding struct {
 
 // BindingOf returns the binding of a bound claim or volume, and zero for any other object.
 func BindingOf(ref kube.Ref, u tree.Map) Binding {
+	if u.Text("status.phase") != "Bound" {
+		return Binding{}
+	}
+	return NamedBinding(ref, u)
+}
+
+// NamedBinding returns the binding that a claim or a volume names, in whatever phase it is.
+func NamedBinding(ref kube.Ref, u tree.Map) Binding {
 	volume := kube.Ref{Resource: "persistentvolumes", Name: u.Text("spec.volumeName")}
 	claim := kube.Ref{
 		Resource: "persistentvolumeclaims", Namespace: u.Text("spec.claimRef.namespace"),
 		Name: u.Text("spec.claimRef.name"),
 	}
 	switch {
-	case u.Text("status.phase") != "Bound":
 	case ref.Is("", claim.Resource):
 		return Binding{Volume: volume, Claim: ref}
 	case ref.Is("", volume.Resource):

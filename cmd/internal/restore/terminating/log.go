@@ -17,6 +17,7 @@ const progressEvery = 64
 
 // ReadLog follows the changes between a restore point's snapshot and the point. It downloads no snapshot.
 func (f *Finder) ReadLog(ctx context.Context, at *point.Located, o backup.ViewOptions) error {
+	f.isPartial = true
 	if at.Revision <= at.Snapshot.Database.Revision {
 		return nil
 	}

@@ -4,7 +4,6 @@ package terminating
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +30,9 @@ type Deletion struct {
 	seen    int64 // the first revision that is known to have it
 	version int64 // etcd's count of the key's changes up to seen
 	binding converge.Binding
+	// goneClaim is the last state of the claim that a volume was bound to.
+	goneClaim            *Deletion
+	isBound, isEphemeral bool
 }
 
 // A Finder follows changes in their order. Its memory grows with the number of the objects that it follows.
@@ -43,6 +45,8 @@ type Finder struct {
 	SawKubernetes bool
 
 	byKey  map[string]Deletion // Began is zero for those that stay
+	// isPartial is set if only the latest changes were read.
+	isPartial bool
 	prefix string
 	reader *kube.Reader
 	// decoding is the time spent on objects.
@@ -72,6 +76,7 @@ func prefixOf(key []byte) ([]byte, bool) {
 
 // ReadFile follows the changes in a db file, from a revision on.
 func (f *Finder) ReadFile(ctx context.Context, db string, first revision.Revision) error {
+	f.isPartial = first > 0
 	return dbfile.Read(db, func(file *dbfile.File) error {
 		last, _, err := file.Revisions()
 		if err != nil {
@@ -92,7 +97,7 @@ func (f *Finder) follow(r revision.Record) error {
 	}
 	kv, err := revision.ParseKeyValue(r.Value)
 	if err != nil || r.Tombstone {
-		delete(f.byKey, string(key))
+		f.forget(string(key))
 		return err
 	}
 	began := time.Now()
@@ -102,10 +107,12 @@ func (f *Finder) follow(r revision.Record) error {
 	}
 	switch {
 	case !now.Began.IsZero() && now.Began.Equal(was.Began):
-		was.binding = now.binding
-		now = was
+		now.Before, now.seen, now.version = was.Before, was.seen, was.version
 	case was.version > 0 && was.version+1 == now.version:
 		now.Before = r.Revision - 1
+	}
+	if now.binding.Claim == was.binding.Claim {
+		now.goneClaim = was.goneClaim
 	}
 	if f.byKey == nil {
 		f.byKey = map[string]Deletion{}
@@ -116,7 +123,8 @@ func (f *Finder) follow(r revision.Record) error {
 
 func (f *Finder) decode(prefix string, kv revision.KeyValue) Deletion {
 	d := Deletion{Key: string(kv.Key), seen: kv.ModRevision, version: kv.Version}
-	if bytes.HasPrefix(kv.Value, []byte("{")) && !bytes.Contains(kv.Value, []byte(`"deletionTimestamp"`)) {
+	isDefinition := bytes.Contains(kv.Key, []byte("/customresourcedefinitions/"))
+	if isDefinition && bytes.HasPrefix(kv.Value, []byte("{")) && !bytes.Contains(kv.Value, []byte(`"deletionTimestamp"`)) {
 		return d // the schemas of CRDs have megabytes
 	}
 	if f.reader == nil || prefix != f.prefix {
@@ -126,7 +134,7 @@ func (f *Finder) decode(prefix string, kv revision.KeyValue) Deletion {
 	if !ok || vitals.IsCanary(o.Ref) {
 		return d
 	}
-	d.binding = converge.StoredBinding(o)
+	d.readBinding(o)
 	if meta, err := o.Meta(); errors.Is(err, kube.ErrEncrypted) {
 		f.Encrypted = err
 	} else if err == nil && meta.DeletionTimestamp != nil {
@@ -143,9 +151,7 @@ func (f *Finder) Found() (all []Deletion) {
 			all = append(all, d)
 		}
 	}
-	slices.SortFunc(all, func(a, b Deletion) int {
-		return cmp.Or(b.Began.Compare(a.Began), cmp.Compare(b.seen, a.seen), cmp.Compare(a.Key, b.Key))
-	})
+	slices.SortFunc(all, func(a, b Deletion) int { return byAge(b, a) })
 	return all
 }
 
@@ -153,16 +159,4 @@ func (f *Finder) Found() (all []Deletion) {
 func (f *Finder) beside(d Deletion, ref kube.Ref) Deletion {
 	prefix, _ := prefixOf([]byte(d.Key))
 	return f.byKey[path.Join(string(prefix), ref.Resource, ref.Namespace, ref.Name)]
-}
-
-// VolumeWarnings says what those deletions will do to volumes. The change log may have only a volume's claim.
-func (f *Finder) VolumeWarnings() (all []string) {
-	for _, d := range f.byKey {
-		if b := d.binding; b.Policy != "" || f.beside(d, b.Volume).binding.Policy == "" {
-			all = append(all, converge.Env{}.VolumeWarning(b,
-				func(ref kube.Ref) bool { return !f.beside(d, ref).Began.IsZero() }))
-		}
-	}
-	slices.Sort(all)
-	return slices.DeleteFunc(all, func(w string) bool { return w == "" })
 }

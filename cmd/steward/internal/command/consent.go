@@ -49,8 +49,15 @@ func (c *Call) adviseAnswers(err error) error {
 		return fail.Hint(err, hint.F("to restore all the same, and repeat the change in etcd afterwards: {%s %s}",
 			c.Again(), AcceptUsersFlag))
 	}
+	if choice, isChoice := errors.AsType[*ChoiceError](err); isChoice {
+		var lines []hint.Text
+		for _, a := range choice.Answers {
+			lines = append(lines, hint.F("%s:", a.Label), hint.F("  %s", c.commandFor(a)))
+		}
+		return WithLines(fail.Hint(err, "type one of these"), lines)
+	}
 	if open, isOpen := errors.AsType[*point.RevokedError](err); isOpen && len(c.points) > 0 {
-		return WithLines(fail.Hint(err, "type one of these"), c.answersTo(open, c.points[0].flags))
+		return WithLines(fail.Hint(err, "type one of these"), c.answersTo(open))
 	}
 	undated, isUndated := errors.AsType[*cover.UndatedError](err)
 	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return isUndated && p.time.Equal(undated.At) })
@@ -71,15 +78,9 @@ func (c *Call) adviseAnswers(err error) error {
 }
 
 // answersTo returns this command for each point that a revocation leaves to choose.
-func (c *Call) answersTo(open *point.RevokedError, o *PointOptions) (lines []hint.Text) {
+func (c *Call) answersTo(open *point.RevokedError) (lines []hint.Text) {
 	named := func(at point.Point, more ...string) hint.Text {
-		again, flags := *c, []string{"--to-revision", fmt.Sprint(at.Revision)}
-		if name := c.FlagName(&o.ID); name != "" {
-			flags = append(flags, name, string(at.ID))
-		} else {
-			again.Arguments = []string{string(at.ID)}
-		}
-		return hint.F("  {%s %s %s}", again.Again(&o.ID, &o.Revision, &o.Time, &o.Timeline), flags, more)
+		return hint.F("  {%s %s}", c.commandFor(Answer{Snapshot: at.ID, Revision: at.Revision}), more)
 	}
 	if a := open.Without; a != nil {
 		lines = append(lines, hint.F("%s:", a.Label), named(a.Point))

@@ -25,6 +25,7 @@ const (
 	State                            // --state-dir
 	DryRun                           // --dry-run
 	Restoring                        // --accept-older-users
+	Serving                          // --accept-deletions
 	Azure                            // the help lists Azure's flags, which apply like those of Store
 	unlisted                         // only the man page shows them
 	general                          // used by every command
@@ -32,7 +33,7 @@ const (
 	Reading  = Store | Opening | Signatures
 	Rolling  = Store | Etcd | Opening | Asking
 	Changing = Store | Etcd | Sealing | Asking
-	optional = Spool | State | DryRun | Restoring
+	optional = Spool | State | DryRun | Restoring | Serving
 )
 
 // Shared has the values of the shared flags as they were typed. What applies, after the environment and the
@@ -41,7 +42,7 @@ type Shared struct {
 	Config, Cluster, Etcd, Output string
 	Timeout                       time.Duration
 	Yes, DryRun, OlderUsers       bool
-	IgnoreUnverified              bool
+	IgnoreUnverified, Deletions   bool
 	SpoolDir, StateDir            string
 
 	Store, S3Endpoint, S3Region, S3CAFile, S3Profile string
@@ -89,6 +90,8 @@ func (s *Shared) flags() []*Flag {
 		Bool(&s.DryRun, "dry-run", "show what would be done, and change nothing").in(DryRun),
 		Bool(&s.OlderUsers, AcceptUsersFlag[2:], "restore a point whose users or passwords were changed after its snapshot").
 			Sets("restore.accept_older_users").in(Restoring),
+		Bool(&s.Deletions, AcceptDeletionsFlag[2:], "restore a point at which Kubernetes goes on to delete volumes").
+			in(Serving),
 		String(&s.SpoolDir, "spool-dir", "`DIR` for temporary files, with room for the database").
 			DefaultText("from the configuration").in(Spool).EmptyIsUnset(),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").

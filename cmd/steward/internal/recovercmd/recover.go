@@ -22,7 +22,8 @@ import (
 )
 
 // shared are the flags that the steps inherit.
-const shared = command.Reading | command.Changing | command.Spool | command.State | command.Restoring
+const shared = command.Reading | command.Changing | command.Spool | command.State | command.Restoring |
+	command.Serving
 
 type options struct {
 	hosts, gone, wiped []string

@@ -56,7 +56,7 @@ caches notice.`,
 		},
 		Flags: d.flags(),
 		Uses: command.Reading | command.Asking | command.WhichEtcd | command.Spool | command.DryRun |
-			command.Restoring,
+			command.Restoring | command.Serving,
 		Changes: command.ChangesSystem, Preserves: true, Infer: true,
 		OnlyShows: func(*command.Call) bool { return d.member.Clone }, // the audit log is the original's
 		Run:       d.run,
@@ -97,6 +97,16 @@ func (d *dataDirOptions) flags() []*command.Flag {
 
 func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
+	leases := d.leases
+	for {
+		if err := d.restorePoint(ctx, s); !chooseEarlier(err, &d.point) {
+			return err
+		}
+		d.leases, d.deletions = leases, deletionCheck{}
+	}
+}
+
+func (d *dataDirOptions) restorePoint(ctx context.Context, s *command.Session) error {
 	ctx, segments := segmentcache.With(ctx, anyfile.TempDir())
 	defer segments.Close()
 	o, err := d.restoreOptions(ctx, s)
@@ -138,9 +148,8 @@ func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *
 		if err := s.Answer(plan, plan.Print); err != nil {
 			return err
 		}
-		d.deletions.warn(ctx, s)
-		s.Note("dry run: nothing was changed")
-		return nil
+		defer s.Note("dry run: nothing was changed")
+		return d.deletions.consent(ctx, s)
 	}
 	if err := s.PreviewUnlessYes(planner.SummarizeMember(plan)); err != nil {
 		return err
@@ -171,7 +180,11 @@ func (d *dataDirOptions) answer(ctx context.Context, s *command.Session, res res
 		defer s.Note("restored from a copy: once etcd runs and the first store answers, type: %s",
 			adoptAfterCopy)
 	}
-	defer d.deletions.warn(ctx, s)
+	if f := d.deletions.finder; f != nil && len(f.Losses()) > 0 { // the others must restore the same point
+		for i := range res.Others {
+			res.Others[i].Args = append(res.Others[i].Args, command.AcceptDeletionsFlag)
+		}
+	}
 	shown := res
 	if k0s := s.Machine().Controller(); k0s != nil && res.DataDir == k0s.DataDir() {
 		shown.EtcdFlags = []string{"k0s", "start"}
@@ -212,8 +225,7 @@ func (d *dataDirOptions) previewDeletions(ctx context.Context, s *command.Sessio
 	at *point.Located, file *anyfile.File,
 ) {
 	if at != nil {
-		d.deletions.view = backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}
-		d.deletions.at.Timeline = at.Timeline
+		d.deletions.locate(backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}, at)
 	}
 	switch {
 	case s.Flags.Yes && !s.Flags.DryRun:
@@ -249,6 +261,7 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	o.Etcd = cmp.Or(restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir), etcdOfEnvironment(s.Machine()))
 	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.inspect
 	o.Users = s.ConsentToUsers
+	o.Consent = func(ctx context.Context) error { return d.deletions.consent(ctx, s) }
 	aside.Of(&o).Quota = s.Quota()
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)

@@ -1,6 +1,7 @@
 package restorecmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -26,7 +27,7 @@ import (
 
 // planning are the shared flags of the commands that can make a plan.
 const planning = command.Reading | command.Changing | command.Spool | command.State | command.DryRun |
-	command.Restoring
+	command.Restoring | command.Serving
 
 type planOptions struct {
 	point   command.PointOptions
@@ -145,6 +146,16 @@ func (o *planOptions) run(ctx context.Context, s *command.Session) error {
 // restoreCluster plans a restore, asks, and executes this machine's part. It reports whether the plan was
 // opened, also with an error.
 func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (opened bool, err error) {
+	leases := o.leases
+	for {
+		if opened, err = o.restorePoint(ctx, s); !chooseEarlier(err, &o.point) {
+			return opened, err
+		}
+		o.leases, o.deletions, o.cluster.OfSurvivor = leases, deletionCheck{}, false
+	}
+}
+
+func (o *planOptions) restorePoint(ctx context.Context, s *command.Session) (opened bool, err error) {
 	cached, segments := segmentcache.With(ctx, anyfile.TempDir())
 	defer segments.Close()
 	r, err := o.planRestore(cached, s)
@@ -234,14 +245,14 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*pla
 	return r, o.hintDataDir(s, err)
 }
 
-// warnOfPoint names the signs that the restore point is already after the accident.
-func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *planner.Restoration) {
+// checkPoint looks for signs that the restore point is already after the accident.
+func (o *planOptions) checkPoint(ctx context.Context, s *command.Session, r *planner.Restoration) error {
 	if o.cluster.File == nil {
-		o.deletions.view, o.deletions.at.Timeline = r.View(), r.Located().Timeline
+		o.deletions.locate(r.View(), r.Located())
 		o.deletions.preview(ctx, s, r.Located())
 	}
-	o.deletions.warn(ctx, s)
 	o.source.Warn(ctx, r.Located())
+	return o.deletions.consent(ctx, s)
 }
 
 // propose shows the plan with what it will lose, and asks. A dry run answers with it instead.
@@ -275,12 +286,13 @@ func (o *planOptions) propose(ctx context.Context, s *command.Session, r *planne
 		plancmd.PrintPlan(page, p, o.kind)
 	}
 	if s.Flags.DryRun {
-		defer o.warnOfPoint(ctx, s, r)
-		return p, s.Answer(p, show)
+		return p, cmp.Or(s.Answer(p, show), o.checkPoint(ctx, s, r))
 	}
 	if err := s.Preview(show); err != nil {
 		return nil, err
 	}
-	o.warnOfPoint(ctx, s, r)
+	if err := o.checkPoint(ctx, s, r); err != nil {
+		return nil, err
+	}
 	return p, s.Confirm(ctx, "Restore the cluster?")
 }

@@ -96,6 +96,7 @@ type survivors struct {
 
 func (s survivors) run(ctx context.Context) error {
 	command.BoundMemory()
+	s.fresh.deletions.lastRan = time.Now() // a disk does not tell since when it has rested
 	if s.inPlace {
 		return s.forceInPlace(ctx)
 	}

@@ -36,7 +36,9 @@ func (s survivors) forceInPlace(ctx context.Context) error {
 		}
 		planned.Verdict, show = &v, v.PrintInPlace
 		s.fresh.deletions.inspect(ctx, filepath.Join(p.Source.Path, "member", "snap", "db"), 0)
-		s.fresh.deletions.warn(ctx, s.Session)
+		if err := s.fresh.deletions.consent(ctx, s.Session); err != nil {
+			return err
+		}
 	}
 	outsider := warnOutsider(ctx, s.Session)
 	if s.Flags.DryRun {

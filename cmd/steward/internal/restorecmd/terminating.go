@@ -3,12 +3,15 @@ package restorecmd
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/internal/restore/terminating"
 	"etcd-steward/cmd/steward/internal/command"
@@ -22,12 +25,17 @@ const (
 	deletionPatience = 10 * time.Second
 	// deletionRows is how many deletions get a warning of their own.
 	deletionRows = 3
+	// stuckAfter is how long a deletion has hung when it is no accident that somebody has just halted.
+	stuckAfter = 24 * time.Hour
 )
 
-// A deletionCheck warns, once each, of the deletions that are under way at a restore point.
+// A deletionCheck warns, once each, of the deletions that are under way at a restore point. Those that destroy
+// the data of volumes need consent, since no further restore brings that back.
 type deletionCheck struct {
 	view   backup.ViewOptions // without a Repo for a file
 	at     point.Point
+	// lastRan is when the cluster was last in this state, if the point is its newest; else zero.
+	lastRan time.Time
 	finder *terminating.Finder // nil until something was read
 	err    error
 	// isPreview is set while finder has read only the change log.
@@ -41,10 +49,24 @@ func (c *deletionCheck) newFinder(ctx context.Context) *terminating.Finder {
 	})}
 }
 
-// inspect is a restore.Inspector.
+// locate says which point of a repository is checked.
+func (c *deletionCheck) locate(view backup.ViewOptions, at *point.Located) {
+	c.view, c.at.Timeline = view, at.Timeline
+	if c.lastRan.IsZero() && at.Revision == at.Top && at.Current == (object.Timeline{}) {
+		c.lastRan = at.AsOf
+	}
+}
+
+// inspect is a restore.Inspector. The end of a standby's database will do only for a newest point without
+// deletions.
 func (c *deletionCheck) inspect(ctx context.Context, db string, first revision.Revision) {
 	f := c.newFinder(ctx)
-	if err := f.ReadFile(ctx, db, first); err != nil || c.finder == nil || c.isPreview || f.HasObjects() {
+	err := f.ReadFile(ctx, db, first)
+	if first > 0 && (len(f.Losses()) > 0 || f.SawKubernetes && c.lastRan.IsZero()) {
+		f = c.newFinder(ctx)
+		err = f.ReadFile(ctx, db, 0)
+	}
+	if err != nil || c.finder == nil || c.isPreview || f.HasObjects() {
 		c.finder, c.err, c.isPreview = f, err, false // an etcd for events must not hide the main one
 	}
 }
@@ -85,9 +107,9 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	if c.isPreview && (c.finder.SawKubernetes || len(s.Machine().Part("kube-apiserver")) > 0) {
 		s.Note("not checked yet whether a deletion began before the snapshot; the restore will say")
 	}
-	for _, w := range c.finder.VolumeWarnings() {
-		if c.isNews(w) {
-			s.Alert("after the restore, %s", w)
+	for _, l := range c.finder.Losses() {
+		if l.Volume != "" {
+			s.Alert("after the restore, %s", l)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
@@ -108,6 +130,60 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	if others != nil {
 		s.Alert("%d more in between: %.300s", len(others), strings.Join(others, ", "))
 	}
+}
+
+// An earlierChosen ends a restore whose point a person has exchanged for the one before a deletion.
+type earlierChosen struct{ command.Answer }
+
+func (e earlierChosen) Error() string { return e.Label }
+
+// chooseEarlier reports whether err asks to begin again, and then sets the point for that.
+func chooseEarlier(err error, flags *command.PointOptions) bool {
+	earlier, isChosen := errors.AsType[earlierChosen](err)
+	if isChosen {
+		flags.Chosen = new(earlier.Instead(point.Point{Without: strings.Join(flags.Without, ",")}))
+	}
+	return isChosen
+}
+
+// consent warns, and is the gate of every restore that puts its point into service. What could not be read
+// stops none, and neither does a deletion with which the cluster has lived to its end.
+func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
+	if c.warn(ctx, s); c.finder == nil || c.err != nil || s.Flags.Deletions || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	losses := slices.DeleteFunc(c.finder.Losses(), func(l terminating.Loss) bool {
+		return !c.lastRan.IsZero() && c.lastRan.Sub(l.Began) > stuckAfter
+	})
+	if len(losses) == 0 {
+		return nil
+	}
+	if s.Flags.DryRun {
+		s.Note("without a terminal or with --yes, a loss of volumes needs %s", command.AcceptDeletionsFlag)
+		return nil
+	}
+	answers := []command.Answer{{Label: "let Kubernetes delete the data", AcceptsDeletions: true}}
+	if c.view.Repo != nil {
+		bounded, cancel := context.WithTimeout(ctx, deletionPatience)
+		defer cancel()
+		if l := c.finder.LocateBefore(bounded, losses[0].Deletion, c.at, c.view); l != nil {
+			label := fmt.Sprintf("before the deletion, at revision %d", l.Revision)
+			answers = slices.Insert(answers, 0, command.AnswerAt(label, l))
+		}
+	}
+	cause := "at this restore point, " + losses[0].String()
+	if len(losses) > 1 {
+		cause += fmt.Sprintf(" (and %d more)", len(losses)-1)
+	}
+	if len(answers) == 1 && s.Interactive() && !s.Flags.Yes {
+		s.Note("This needs a decision: %s.", cause)
+		return command.AskYes(ctx, s.Call, "Let Kubernetes delete the data?")
+	}
+	a, err := s.Choose(ctx, cause, answers...)
+	if err == nil && !a.AcceptsDeletions {
+		return earlierChosen{a}
+	}
+	return err
 }
 
 func (c *deletionCheck) offerEarlier(ctx context.Context, s *command.Session, d terminating.Deletion) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"etcd-steward/backup/changes/cover"
@@ -115,16 +114,7 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 
 // pick returns the number within a range that a person types.
 func (src *Source) pick(ctx context.Context, question string, first, last int) (int, error) {
-	s := src.session
-	word, err := command.Typed(ctx, s.Call, func() (string, error) {
-		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [%d-%d]", question, first, last))
-	})
-	n, _ := strconv.Atoi(word)
-	if err == nil && (n < first || n > last) {
-		err = fail.New(fail.Failed, errors.New("aborted; nothing was changed"),
-			hint.F("answer with a number from %d to %d", first, last))
-	}
-	return n, err
+	return src.session.Pick(ctx, question, first, last)
 }
 
 // commandFor returns the command as it was typed, with the flags that give an answer.

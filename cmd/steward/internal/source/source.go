@@ -58,6 +58,7 @@ type Source struct {
 	use       Use
 	putsBack  bool
 	flags     *command.PointOptions
+	searched dropSearch
 	inventory *inventory.Inventory // nil until the chosen store is listed
 }
 
@@ -140,6 +141,7 @@ func (src *Source) useCopy(c *listedCopy) error {
 // ChooseHistory is the second step of Choose, in the repository that the session has opened since the first.
 // It must be repeated if a further key becomes trusted, which may reveal a break.
 func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) {
+	waiting := src.spooledFor(r)
 	switch s := src.session; {
 	case src.inventory != nil && src.inventory.Describes(r, time.Now()):
 		s.Repos = append(s.Repos, src.inventory.Repo) // it knows what was ignored
@@ -165,7 +167,13 @@ func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) 
 	if err != nil {
 		return err
 	}
-	return src.chooseDespiteRevocation(ctx, r)
+	if err := src.chooseDespiteRevocation(ctx, r); err != nil {
+		return err
+	}
+	if err := src.awaitSpool(ctx, r, waiting); err != nil {
+		return err
+	}
+	return src.chooseDespiteDrop(ctx)
 }
 
 // locate uses the identities that the command has read into its session.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,7 +66,7 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 		return m.restoreFailure
 	}
 	began := time.Now()
-	err := m.build(ctx, point...)
+	err := m.build(ctx, requested.Text == "", point...)
 	if err == nil {
 		m.staged = wanted
 		return pendingError{"The restore is built. Asking all members again."}
@@ -76,6 +77,9 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 	}
 	if _, isOpen := errors.AsType[*restorepoint.RevokedError](err); isOpen && c.Action != incident.Clone {
 		next = hint.F("to choose: %s", shell().Recover(m.etcd.name))
+	}
+	if choice, isChoice := errors.AsType[*command.ChoiceError](err); isChoice && c.Action != incident.Clone {
+		next = adviseAnswers(m.etcd.name, choice, requested.Flags)
 	}
 	if c.Action == incident.Restore {
 		next = hint.Join("; ", next, hint.F("for an earlier point: %s", shell().Recover(m.etcd.name, "--to-time", "TIME")))
@@ -102,8 +106,22 @@ func adviseOlderUsers(name string, a incident.Action) hint.Text {
 	return hint.F("to accept that once: %s; for every restore, %s", once, forGood)
 }
 
-// build restores a cluster of this member alone into the stage.
-func (m *member) build(ctx context.Context, point ...string) error {
+// adviseAnswers says how a person gives each answer. asked are the flags of their request.
+func adviseAnswers(name string, choice *command.ChoiceError, asked []string) (all hint.Text) {
+	for _, a := range choice.Answers {
+		switch {
+		case a.Revision != 0:
+			all = hint.Join("; ", all, hint.F("%s: %s", a.Label, shell().Recover(name, a.Flags()...)))
+		case a.AcceptsDeletions:
+			all = hint.Join("; ", all, hint.F("%s: %s", a.Label, shell().Recover(name, slices.Concat(asked, a.Flags())...)))
+		}
+	}
+	return all
+}
+
+// build restores a cluster of this member alone into the stage. At the newest point, the clients only go on
+// with what they were doing, as after any restart of these pods: their deletions wait for no person.
+func (m *member) build(ctx context.Context, isNewest bool, point ...string) error {
 	e := m.etcd
 	err := e.clearStage()
 	if err != nil {
@@ -115,6 +133,12 @@ func (m *member) build(ctx context.Context, point ...string) error {
 	}
 	if e.walDir != "" {
 		words = append(words, "--wal-dir="+e.stagedWAL())
+	}
+	if isNewest && !slices.Contains(point, command.AcceptDeletionsFlag) {
+		words = append(words, command.AcceptDeletionsFlag)
+	}
+	if isNewest && !slices.ContainsFunc(point, func(w string) bool { return strings.HasPrefix(w, "--from-file") }) {
+		words = append(words, "--to-revision=newest")
 	}
 	var out bytes.Buffer
 	var report struct {
@@ -167,7 +191,7 @@ func (m *member) survive(ctx context.Context, c incident.Choice, asked *request)
 	choose := hint.F("to keep this disk's data: %s", shell().Recover(m.etcd.name, instead.Flags()...))
 	point, err := m.rescue(ctx, c, file, choose)
 	if err == nil {
-		err = m.build(ctx, point...)
+		err = m.build(ctx, true, point...)
 	}
 	switch {
 	case ctx.Err() != nil:

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"regexp"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,6 +60,32 @@ func TestFailedRestoreKeepsNewRequest(t *testing.T) {
 		err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, e.readRequest())
 		if (e.readRequest() != nil) != isKept {
 			t.Fatalf("keeping the request should be %v: %v", isKept, err)
+		}
+	}
+}
+
+// TestOnlyEarlierPointsWait: the newest point needs no person, and the log has a command for each answer.
+func TestOnlyEarlierPointsWait(t *testing.T) {
+	run := func(_ context.Context, _ command.Env, words []string) error {
+		if slices.Contains(words, "--accept-deletions") && slices.Contains(words, "--to-revision=newest") {
+			return errors.New("went on")
+		}
+		return &command.ChoiceError{Answers: []command.Answer{{Snapshot: "S", Revision: 4}, {AcceptsDeletions: true}}}
+	}
+	call, err := command.NewTree(Command(run), command.Env{Stderr: io.Discard}).Parse()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, asked := range map[string]*request{
+		"went on": nil,
+		"recover --to-revision 4 --id S.*recover --to-revision 5 --accept-deletions": {
+			point: requestedPoint{"revision 5", []string{"--to-revision", "5"}},
+		},
+	} {
+		m := &member{Call: call, options: &options{run: run}, etcd: &etcd{dir: t.TempDir()}}
+		err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, asked)
+		if !regexp.MustCompile(want).MatchString(err.Error()) {
+			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 }

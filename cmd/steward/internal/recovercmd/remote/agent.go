@@ -107,6 +107,7 @@ func resultOf(err error) result {
 	}
 	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: command.HintFor(err)}
 	r.NeedsLogin = errors.Is(err, datadir.ErrLogin)
+	r.Choice, _ = errors.AsType[*command.ChoiceError](err)
 	near, isNear := errors.AsType[*archived.NearError](err)
 	if isNear {
 		r.Near = near.Files

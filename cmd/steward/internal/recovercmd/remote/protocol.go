@@ -83,6 +83,8 @@ type result struct {
 	NeedsLogin bool `json:"needs_login,omitempty"`
 	// Near are the imported files near a refused restore point. The caller names them in its own command.
 	Near []archived.NearFile `json:"near,omitempty"`
+	// Choice has the answers to a refused restore point, likewise.
+	Choice *command.ChoiceError `json:"choice,omitempty"`
 }
 
 // A sender writes messages of one direction, from any goroutine.
@@ -143,6 +145,9 @@ func errorOf(host string, r *result) error {
 	}
 	if r.NeedsLogin {
 		err = fail.Mark(err, datadir.ErrLogin)
+	}
+	if r.Choice != nil {
+		err = fail.Mark(err, r.Choice)
 	}
 	if len(r.Near) > 0 {
 		err = &archived.NearError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -105,6 +106,23 @@ func TestConversation(t *testing.T) {
 	want := []string{"m2: one", "m2: two", "m2: Go on? [y/N] "}
 	if !slices.Equal(person.heard, want) {
 		t.Errorf("the person has seen %q, want %q", person.heard, want)
+	}
+}
+
+// TestAnswersPass: only the caller can say how its own command gives each answer.
+func TestAnswersPass(t *testing.T) {
+	want := []command.Answer{{Label: "before", Snapshot: "S", Revision: 4}, {AcceptsDeletions: true}}
+	var line bytes.Buffer
+	sent := resultOf(fail.Refused(&command.ChoiceError{Cause: "a loss", Answers: want}, ""))
+	err := (&sender[reply]{to: &line}).send(reply{Result: &sent})
+	got, unread := receive[reply](newScanner(&line))
+	if err != nil || unread != nil {
+		t.Fatal(err, unread)
+	}
+	err = errorOf("m2", got.Result)
+	choice, _ := errors.AsType[*command.ChoiceError](err)
+	if fail.ExitCode(err) != fail.Unsafe || choice == nil || !slices.Equal(choice.Answers, want) {
+		t.Errorf("got %v with %+v", err, choice)
 	}
 }
 

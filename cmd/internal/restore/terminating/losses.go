@@ -1,0 +1,97 @@
+package terminating
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/tree"
+)
+
+// A Loss is a deletion under way that ends with the data of a volume.
+type Loss struct {
+	Deletion
+	// Volume is empty if only the change log was read, and that lacks the volume.
+	Volume string
+}
+
+func (l Loss) String() string {
+	if l.Volume == "" {
+		return term.Clean(fmt.Sprintf("Kubernetes finishes the deletion of %s, which MAY DELETE DATA of volumes", l.Ref))
+	}
+	return term.Clean(fmt.Sprintf("Kubernetes DELETES THE DATA of volume %s, as it finishes the deletion of %s",
+		l.Volume, l.Ref))
+}
+
+// Losses returns what the deletions under way destroy, the oldest first. The claim of an ephemeral volume is
+// meant to go with its pod. A volume that is deleted alone keeps its data for as long as its claim stays.
+func (f *Finder) Losses() (all []Loss) {
+	for _, v := range f.byKey {
+		if v.binding.Policy == "" || v.binding.Policy == "Retain" {
+			continue
+		}
+		claim := f.beside(v, v.binding.Claim)
+		if v.goneClaim != nil && claim.binding.Volume != v.binding.Volume {
+			claim = *v.goneClaim
+		} else if !v.isBound {
+			continue
+		}
+		if causes := begun(claim, f.beside(v, v.binding.Namespace())); len(causes) > 0 && !claim.isEphemeral {
+			all = append(all, Loss{slices.MinFunc(causes, byAge), v.binding.Volume.Name})
+		}
+	}
+	if f.isPartial {
+		for _, d := range f.Found() {
+			lacksVolume := d.isBound && !d.isEphemeral && f.beside(d, d.binding.Volume).Key == ""
+			if lacksVolume || d.Is("", "namespaces") {
+				all = append(all, Loss{Deletion: d})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Loss) int {
+		return cmp.Or(byAge(a.Deletion, b.Deletion), cmp.Compare(b.Volume, a.Volume))
+	})
+	return all
+}
+
+func begun(all ...Deletion) []Deletion {
+	return slices.DeleteFunc(all, func(d Deletion) bool { return d.Began.IsZero() })
+}
+
+func byAge(a, b Deletion) int {
+	return cmp.Or(a.Began.Compare(b.Began), cmp.Compare(a.seen, b.seen), cmp.Compare(b.Key, a.Key))
+}
+
+// forget removes an object. A claim stays known to its volume, whose data a provisioner deletes only later.
+func (f *Finder) forget(key string) {
+	d := f.byKey[key]
+	delete(f.byKey, key)
+	if v := f.beside(d, d.binding.Volume); d.isBound && v.binding.Policy != "" && v.binding.Claim == d.binding.Claim {
+		v.goneClaim = &d
+		f.byKey[v.Key] = v
+	}
+}
+
+// readBinding reads a claim or a volume, also one that is released.
+func (d *Deletion) readBinding(o *kube.Object) {
+	if !o.Is("", "persistentvolumeclaims") && !o.Is("", "persistentvolumes") {
+		return
+	}
+	u, err := o.Decode()
+	if err != nil {
+		return
+	}
+	fields := tree.Map(u.Object)
+	d.isBound = fields.Text("status.phase") == "Bound"
+	d.binding = converge.NamedBinding(o.Ref, fields)
+	// A StatefulSet can give its claims to their pods too, but puts the pod's name last.
+	d.isEphemeral = slices.ContainsFunc(u.GetOwnerReferences(), func(owner metav1.OwnerReference) bool {
+		return owner.Kind == "Pod" && strings.HasPrefix(o.Name, owner.Name+"-")
+	})
+}
