@@ -132,6 +132,29 @@ func TestDeletedKeys(t *testing.T) {
 	advises(backedUp)
 }
 
+// TestRestoreAwaitsSpool: after an outage of the store and the loss of etcd, a restore has every change.
+func TestRestoreAwaitsSpool(t *testing.T) {
+	s := newDiskSite(t)
+	s.startRecording()
+	store := filepath.Join(s.dir, "store")
+	s.must(os.Rename(store, store+".away"))
+	last := s.put()
+	s.daemon.awaitMetric(time.Minute, "steward_changes_upload_failures_total", func(n float64) bool { return n > 0 })
+	s.daemon.term()
+	s.etcd.Kill(0)
+	s.must(os.Rename(store+".away", store))
+	restore := fmt.Sprintf("restore data-dir --yes --data-dir %s/restored --identity %s -o json", s.dir,
+		s.write("identity", s.identity.String(), 0o600))
+	s.steward(4, restore)
+	s.startDaemon()
+	s.daemon.awaitMetric(time.Minute, "steward_changes_upload_failures_total", func(float64) bool { return true })
+	var restored struct{ Revision int64 }
+	s.must(json.Unmarshal([]byte(s.steward(0, restore)), &restored))
+	if restored.Revision != last {
+		t.Errorf("restored revision %d, want %d", restored.Revision, last)
+	}
+}
+
 func TestChangesLeftInSpool(t *testing.T) {
 	s := newDiskSite(t)
 	s.startRecording()

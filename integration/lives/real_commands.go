@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -49,8 +50,17 @@ func (s *realSite) runSteward(m Machine, args ...string) (out Outcome, stdout []
 	if out.Exit < 0 || out.Exit > exitRefused || strings.Contains(out.Said, "\ngoroutine ") {
 		s.t.Fatalf("steward %v: %v: %s", args, cmd.ProcessState, out.Said)
 	}
+	if point := asItIs.FindStringSubmatch(notes.String()); point != nil && args[0] == "restore" {
+		refusal := out.Said
+		out, stdout = s.runSteward(m, slices.Concat(args, strings.Fields(point[1]))...)
+		out.Said = refusal + out.Said
+		return out, stdout
+	}
 	return out, printed.Bytes()
 }
+
+// asItIs finds the answer of a person who wants the store's newest point, although it lacks something.
+var asItIs = regexp.MustCompile(`(?:to do without them|after the drop).*\n.* (--to-revision \d+ --id \w+)`)
 
 func (s *realSite) askSteward(m Machine, args ...string) (out Outcome, a answer) {
 	out, stdout := s.runSteward(m, append(args, "-o", "json")...)

@@ -35,7 +35,7 @@ var sharedLines = []struct {
 	{"S3", Store},
 	{"Azure", Azure},
 	{"etcd", Etcd},
-	{"trust", Signatures | Restoring},
+	{"trust", Signatures | Restoring | Serving},
 	{"encryption", Sealing | Opening},
 	{"files", Spool | State},
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -107,9 +106,9 @@ func TestWayBack(t *testing.T) {
 	}
 	inv, view := forge.Must(inventory.Take(ctx, r)), backup.ViewOptions{Repo: r}
 	at := forge.Must(point.Locate(ctx, r, point.Point{}, point.Options{}))
-	got := wayBack(ctx, inv, at, forge.Must(keydrop.Find(ctx, at, view)).Before)
-	if want := fmt.Sprintf("--id %s --to-revision 4000", ids[0]); got != want {
-		t.Errorf("got %q, want %q", got, want)
+	got, needsID := wayBack(ctx, inv, at, forge.Must(keydrop.Find(ctx, at, view)).Before)
+	if !needsID || got.Snapshot != ids[0] || got.Revision != 4000 {
+		t.Errorf("got %+v, %v; want revision 4000 of %s", got, needsID, ids[0])
 	}
 	at = forge.Must(point.Locate(ctx, r, point.Point{ID: ids[0], Revision: 4000}, point.Options{}))
 	if d := forge.Must(keydrop.Find(ctx, at, view)); d != nil {

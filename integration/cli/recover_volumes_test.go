@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"testing"
+	"time"
+
+	"etcd-steward/integration/forge"
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+// TestRecoverKeepsVolumes: no way to recover passes the deletion of a volume with --yes, and the command that
+// is printed for the revision before it works.
+func TestRecoverKeepsVolumes(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	d := newDesk(t, 1, machines.EtcdOptions{})
+	m := d.c.Members[0]
+	put := func(key, kind, fields string) {
+		forge.Must(d.c.Client(t, m.Endpoint).Put(t.Context(), "/registry/"+key,
+			fmt.Sprintf(`{"apiVersion":"v1","kind":%q,%s}`, kind, fields)))
+	}
+	put("namespaces/shop", "Namespace", `"metadata":{"name":"shop"}`)
+	put("persistentvolumes/data", "PersistentVolume", `"metadata":{"name":"data"},"status":{"phase":"Bound"},
+		"spec":{"persistentVolumeReclaimPolicy":"Delete","claimRef":{"namespace":"shop","name":"data"}}`)
+	d.write(m)
+	put("namespaces/shop", "Namespace",
+		fmt.Sprintf(`"metadata":{"name":"shop","deletionTimestamp":%q}`, time.Now().UTC().Format(time.RFC3339)))
+	inside := d.awaitStored(m)
+
+	d.c.Stop(t, m)
+	const answers = `(?s)DELETES THE DATA of volume data.*type one of these.*--accept-deletions`
+	wantShell(t, m.Machine, 4, answers, "steward restore survivor --in-place --yes")
+	d.loseData(m)
+	d.laptop.WriteFile(t, "/root/identity", d.identity.String(), 0o600, "")
+	keys := fmt.Sprintf("export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s; exec 2>&1; ", d.s3.Access, d.s3.Secret)
+	command := keys + d.overSSH() + " --yes --identity /root/identity"
+	wantShell(t, d.laptop, 4, answers, command+" --wiped "+m.MemberName)
+	said := wantShell(t, d.laptop, 4, answers, fmt.Sprint(command, " --to-revision ", inside))
+	earlier := regexp.MustCompile(fmt.Sprintf(`steward recover --ssh .*--to-revision %d .*`, inside-1)).FindString(said)
+	wantShell(t, d.laptop, 0, "The cluster is whole", keys+earlier)
+	d.wantWhole(m)
+}
