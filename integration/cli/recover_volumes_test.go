@@ -34,12 +34,15 @@ func TestRecoverKeepsVolumes(t *testing.T) {
 	const answers = `(?s)DELETES THE DATA of volume data.*type one of these.*--accept-deletions`
 	wantShell(t, m.Machine, 4, answers, "steward restore survivor --in-place --yes")
 	d.loseData(m)
-	d.laptop.WriteFile(t, "/root/identity", d.identity.String(), 0o600, "")
-	keys := fmt.Sprintf("export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s; exec 2>&1; ", d.s3.Access, d.s3.Secret)
-	command := keys + d.overSSH() + " --yes --identity /root/identity"
-	wantShell(t, d.laptop, 4, answers, command+" --wiped "+m.MemberName)
-	said := wantShell(t, d.laptop, 4, answers, fmt.Sprint(command, " --to-revision ", inside))
-	earlier := regexp.MustCompile(fmt.Sprintf(`steward recover --ssh .*--to-revision %d .*`, inside-1)).FindString(said)
-	wantShell(t, d.laptop, 0, "The cluster is whole", keys+earlier)
+	command := d.overSSH() + " --yes"
+	earlier := regexp.MustCompile(fmt.Sprintf(`steward recover --ssh .*--to-revision %d --id \w+`, inside-1))
+	var printed string
+	for _, flags := range []string{fmt.Sprint(" --to-revision ", inside), " --wiped " + m.MemberName} {
+		code, screen := d.outcome(d.begins(d.laptop, command+flags))
+		if printed = earlier.FindString(screen); code != 4 || printed == "" {
+			t.Fatalf("%s: exit code %d, want 4 and a command for the earlier revision", flags, code)
+		}
+	}
+	d.recovers(d.laptop, printed)
 	d.wantWhole(m)
 }
