@@ -26,9 +26,12 @@ func TestRecoverKeepsVolumes(t *testing.T) {
 	put("persistentvolumes/data", "PersistentVolume", `"metadata":{"name":"data"},"status":{"phase":"Bound"},
 		"spec":{"persistentVolumeReclaimPolicy":"Delete","claimRef":{"namespace":"shop","name":"data"}}`)
 	d.write(m)
-	put("namespaces/shop", "Namespace",
-		fmt.Sprintf(`"metadata":{"name":"shop","deletionTimestamp":%q}`, time.Now().UTC().Format(time.RFC3339)))
-	inside := d.awaitStored(m)
+	deleteShop := func() (revision int64) {
+		put("namespaces/shop", "Namespace",
+			fmt.Sprintf(`"metadata":{"name":"shop","deletionTimestamp":%q}`, time.Now().UTC().Format(time.RFC3339)))
+		return d.awaitStored(m)
+	}
+	inside := deleteShop()
 
 	d.c.Stop(t, m)
 	const answers = `(?s)DELETES THE DATA of volume data.*type one of these.*--accept-deletions`
@@ -45,4 +48,12 @@ func TestRecoverKeepsVolumes(t *testing.T) {
 	}
 	d.recovers(d.laptop, printed)
 	d.wantWhole(m)
+
+	inside = deleteShop()
+	d.c.Stop(t, m)
+	m.WriteFile(t, "/root/identity", d.identity.String(), 0o600, "")
+	keys := fmt.Sprintf("exec 2>&1; export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s; ", d.s3.Access, d.s3.Secret)
+	said := wantShell(t, m.Machine, 4, answers, keys+"steward restore survivor --plan --yes --identity /root/identity")
+	printed = regexp.MustCompile(fmt.Sprintf(`steward restore plan .*--to-revision %d .*`, inside-1)).FindString(said)
+	wantShell(t, m.Machine, 0, "the cluster is restored", keys+printed)
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/backup/revision"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
@@ -58,6 +60,21 @@ func (f *Finder) Losses() (all []Loss) {
 		return cmp.Or(byAge(a.Deletion, b.Deletion), cmp.Compare(b.Volume, a.Volume))
 	})
 	return all
+}
+
+// controllersLease ends the key that the controller manager renews every few seconds.
+const controllersLease = "/leases/kube-system/kube-controller-manager"
+
+// ControllersRan returns when the controllers, which finish deletions, last ran; zero if that is unknown.
+func (f *Finder) ControllersRan() (last time.Time) {
+	kv, _ := revision.ParseKeyValue(f.lease) // an empty one is no object
+	prefix := strings.TrimSuffix(string(kv.Key), controllersLease)
+	if o, ok := kube.NewReader(kube.Options{Prefix: prefix, Keys: f.Keys}).Object(kv); ok {
+		if u, err := o.Decode(); err == nil {
+			last, _ = time.Parse(time.RFC3339, tree.Map(u.Object).Text("spec.renewTime"))
+		}
+	}
+	return last
 }
 
 func begun(all ...Deletion) []Deletion {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -105,4 +106,17 @@ func (h *history) deleteAtRandom(random *rand.Rand, name string) (before int64, 
 		step()
 	}
 	return before, isLost
+}
+
+func TestControllersRan(t *testing.T) {
+	h := &history{Finder: &Finder{}, t: t, versions: map[string]int64{}}
+	if got := h.ControllersRan(); !got.IsZero() {
+		t.Errorf("without a lease: %v", got)
+	}
+	h.write(`---
+{apiVersion: coordination.k8s.io/v1, kind: Lease, spec: {renewTime: "2026-01-02T03:00:09.000000Z"},
+  metadata: {name: kube-controller-manager, namespace: kube-system}}`, false)
+	if got, want := h.ControllersRan(), time.Date(2026, 1, 2, 3, 0, 9, 0, time.UTC); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }

@@ -44,11 +44,13 @@ type Finder struct {
 	// SawKubernetes reports that a change was of a key under the API server's default prefix.
 	SawKubernetes bool
 
-	byKey  map[string]Deletion // Began is zero for those that stay
+	byKey map[string]Deletion // Began is zero for those that stay
 	// isPartial is set if only the latest changes were read.
 	isPartial bool
-	prefix string
-	reader *kube.Reader
+	prefix    string
+	reader    *kube.Reader
+	// lease is the last record of controllersLease.
+	lease []byte
 	// decoding is the time spent on objects.
 	decoding time.Duration
 }
@@ -91,6 +93,9 @@ func (f *Finder) ReadFile(ctx context.Context, db string, first revision.Revisio
 func (f *Finder) follow(r revision.Record) error {
 	key, err := r.Key()
 	f.SawKubernetes = f.SawKubernetes || bytes.HasPrefix(key, []byte(kube.DefaultPrefix+"/"))
+	if bytes.HasSuffix(key, []byte(controllersLease)) && !r.Tombstone {
+		f.lease = append(f.lease[:0], r.Value...)
+	}
 	prefix, ok := prefixOf(key)
 	if err != nil || !ok {
 		return err

@@ -100,7 +100,7 @@ func (r *run) consentInPod(ctx context.Context, member *pod.Running) error {
 			return err
 		}
 	}
-	r.pointFlags = append(r.pointFlags, 
+	r.pointFlags = append(r.pointFlags,
 		r.Repeat(&r.Flags.IgnoreUnverified, &r.Flags.AllowUnsigned, &r.Flags.Deletions)...)
 	s = &command.Session{Call: r.Call, Config: s.Config} // the member's own is silent
 	if at != nil {

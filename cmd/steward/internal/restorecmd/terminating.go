@@ -32,12 +32,12 @@ const (
 // A deletionCheck warns, once each, of the deletions that are under way at a restore point. Those that destroy
 // the data of volumes need consent, since no further restore brings that back.
 type deletionCheck struct {
-	view   backup.ViewOptions // without a Repo for a file
-	at     point.Point
+	view backup.ViewOptions // without a Repo for a file
+	at   point.Point
 	// lastRan is when the cluster was last in this state, if the point is its newest; else zero.
 	lastRan time.Time
-	finder *terminating.Finder // nil until something was read
-	err    error
+	finder  *terminating.Finder // nil until something was read
+	err     error
 	// isPreview is set while finder has read only the change log.
 	isPreview bool
 	warned    map[string]bool
@@ -152,8 +152,10 @@ func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
 	if c.warn(ctx, s); c.finder == nil || c.err != nil || s.Flags.Deletions || ctx.Err() != nil {
 		return ctx.Err()
 	}
+	// etcd may have run on after somebody stopped the control plane to save a volume.
+	lived := cmp.Or(c.finder.ControllersRan(), c.lastRan)
 	losses := slices.DeleteFunc(c.finder.Losses(), func(l terminating.Loss) bool {
-		return !c.lastRan.IsZero() && c.lastRan.Sub(l.Began) > stuckAfter
+		return !c.lastRan.IsZero() && lived.Sub(l.Began) > stuckAfter
 	})
 	if len(losses) == 0 {
 		return nil

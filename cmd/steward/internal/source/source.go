@@ -58,7 +58,7 @@ type Source struct {
 	use       Use
 	putsBack  bool
 	flags     *command.PointOptions
-	searched dropSearch
+	searched  dropSearch
 	inventory *inventory.Inventory // nil until the chosen store is listed
 }
 
