@@ -53,7 +53,8 @@ func TestRecoverKeepsVolumes(t *testing.T) {
 	d.c.Stop(t, m)
 	m.WriteFile(t, "/root/identity", d.identity.String(), 0o600, "")
 	keys := fmt.Sprintf("exec 2>&1; export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s; ", d.s3.Access, d.s3.Secret)
-	said := wantShell(t, m.Machine, 4, answers, keys+"steward restore survivor --plan --yes --identity /root/identity")
+	said := wantShell(t, m.Machine, 4, answers,
+		keys+"steward restore survivor --plan --yes --force test --identity /root/identity")
 	printed = regexp.MustCompile(fmt.Sprintf(`steward restore plan .*--to-revision %d .*`, inside-1)).FindString(said)
 	wantShell(t, m.Machine, 0, "the cluster is restored", keys+printed)
 }

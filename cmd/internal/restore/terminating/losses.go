@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -108,7 +106,7 @@ func (d *Deletion) readBinding(o *kube.Object) {
 	d.isBound = fields.Text("status.phase") == "Bound"
 	d.binding = converge.NamedBinding(o.Ref, fields)
 	// A StatefulSet can give its claims to their pods too, but puts the pod's name last.
-	d.isEphemeral = slices.ContainsFunc(u.GetOwnerReferences(), func(owner metav1.OwnerReference) bool {
-		return owner.Kind == "Pod" && strings.HasPrefix(o.Name, owner.Name+"-")
-	})
+	for _, owner := range u.GetOwnerReferences() {
+		d.isEphemeral = d.isEphemeral || owner.Kind == "Pod" && strings.HasPrefix(o.Name, owner.Name+"-")
+	}
 }

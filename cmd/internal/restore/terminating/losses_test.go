@@ -33,7 +33,8 @@ func (h *history) write(document string, isRemoval bool) {
 	}
 	value, err := proto.Marshal(kv)
 	if err == nil {
-		err = h.follow(revision.Record{Revision: revision.Revision(h.revision), Tombstone: isRemoval, Value: value})
+		at := revision.Revision(h.revision)
+		err = h.follow(revision.Record{Revision: at, Tombstone: isRemoval, Value: value})
 	}
 	if err != nil {
 		h.t.Fatal(err)

@@ -60,6 +60,9 @@ func (c *Call) Choose(ctx context.Context, cause string, answers ...Answer) (Ans
 		return Answer{}, fail.Refused(&ChoiceError{cause, answers}, "repeat the command at a terminal, without --yes")
 	}
 	c.Note("This needs a decision: %s.", cause)
+	if len(answers) == 1 {
+		return answers[0], AskYes(ctx, c, "Go on, and "+answers[0].Label+"?")
+	}
 	for i, a := range answers {
 		c.Note("  %d) %s", i+1, a.Label)
 	}

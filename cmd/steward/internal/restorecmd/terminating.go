@@ -29,8 +29,8 @@ const (
 	stuckAfter = 24 * time.Hour
 )
 
-// A deletionCheck warns, once each, of the deletions that are under way at a restore point. Those that destroy
-// the data of volumes need consent, since no further restore brings that back.
+// A deletionCheck warns, once each, of the deletions that are under way at a restore point. Those that
+// destroy the data of volumes need consent, since no further restore brings that back.
 type deletionCheck struct {
 	view backup.ViewOptions // without a Repo for a file
 	at   point.Point
@@ -176,10 +176,6 @@ func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
 	cause := "at this restore point, " + losses[0].String()
 	if len(losses) > 1 {
 		cause += fmt.Sprintf(" (and %d more)", len(losses)-1)
-	}
-	if len(answers) == 1 && s.Interactive() && !s.Flags.Yes {
-		s.Note("This needs a decision: %s.", cause)
-		return command.AskYes(ctx, s.Call, "Let Kubernetes delete the data?")
 	}
 	a, err := s.Choose(ctx, cause, answers...)
 	if err == nil && !a.AcceptsDeletions {

@@ -13,7 +13,7 @@ import (
 	"etcd-steward/internal/backup/inventory"
 )
 
-// emptiedBy is the factor of a drop that needs a decision. Keys can halve on their own, as when events expire.
+// emptiedBy is the factor of a drop that needs a decision. Keys can halve just because events expire.
 const emptiedBy = 10
 
 // A dropSearch is the result of keydrop.Find for a point.

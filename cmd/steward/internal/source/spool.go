@@ -47,7 +47,7 @@ func (src *Source) awaitSpool(ctx context.Context, r *repo.Repo, waited map[obje
 		daemon := status.Ask(ctx, s.Config.Listen).Cluster(r.Cluster())
 		var err error
 		switch {
-		case src.spooledFor(r)[at.Timeline] <= at.Top: // they have left the spool: one more listing has them
+		case src.spooledFor(r)[at.Timeline] <= at.Top: // they are stored by now: list once more
 			waited = nil
 		case s.Flags.DryRun:
 			s.Alert("%s", cause)
