@@ -24,6 +24,8 @@ type Options struct {
 	Paths []string
 	// CAKeys includes the private keys of certificate authorities.
 	CAKeys bool
+	// URLs has the file of each credential with notification or ping URLs; "" if systemd keeps it encrypted.
+	URLs map[string]string
 }
 
 // ErrNothing is returned for a machine that is no master.
@@ -123,6 +125,7 @@ func (c *collector) collect(m *host.Machine) (*Kit, error) {
 		c.addMaster(m)
 	}
 	c.addServer(m)
+	c.addURLs()
 	c.sortOutCAKeys()
 	if c.err != nil {
 		return nil, fail.Hint(c.err, "run it as root, or wait for steward-kit.timer")

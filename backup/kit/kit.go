@@ -63,10 +63,10 @@ func (k *Kit) Find(name string) *Entry {
 	return &k.Entries[i]
 }
 
-// Files returns the number of regular files.
+// Files returns the number of regular files, without those of the daemon's URLs.
 func (k *Kit) Files() (n int) {
 	for _, e := range k.Entries {
-		if e.Mode.IsRegular() {
+		if e.Mode.IsRegular() && !strings.HasPrefix(e.Path, urlsDir) {
 			n++
 		}
 	}

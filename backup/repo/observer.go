@@ -42,7 +42,7 @@ func (v *View) Close() { v.mirror.Close() }
 // reported are the documents below coordination/ that a report reads.
 var reported = []string{
 	"daemons/", "drills/", "findings/", "history/", "identities/", "pause.json", "recorded/", "retention/",
-	"verified/changes/",
+	"settings/", "verified/changes/",
 }
 
 // OpenView returns a view of a RecentCatalog. It reads at once what a report on the last backups needs; 0

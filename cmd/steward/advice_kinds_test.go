@@ -43,6 +43,7 @@ var untypedAdvice = map[health.Kind]string{
 	"signature":             "typed in cmd/stewardd: TestOneJudge",
 	"retention":             "its advice comes from cmd/internal/backup/pruning",
 	"retention-differs":     "followed in integration/cli: TestSetupClusterSettings",
+	"notify-differs":        "advises no command of steward",
 	"cluster-renamed":       "typed in integration/cli: TestSetupClusterSettings",
 	"daemon-none":           "takes a master",
 	"kit-ca-keys":           "takes a master",

@@ -317,15 +317,16 @@ func TestRecoverSuccessorOfKubeadm(t *testing.T) {
 
 	n.Machines[1].PowerCut(t)
 	steps := d.refusedSteps(renamed, d.plain(renamed), &machines.Member{Machine: renamed})
-	for _, m := range []*machines.Machine{m1, renamed} { // kubeadm takes its address from the default route
+	for _, m := range []*machines.Machine{m1, renamed} { // kubeadm wants a default route
 		m.Script(t, "ip route add default dev eth0")
 	}
 	const admin = "export KUBECONFIG=/etc/kubernetes/admin.conf; "
 	m1.Script(t, steps[0]+" --yes; "+admin+steps[1])
 	key := strings.Fields(m1.Script(t, admin+steps[2]))
 	join := m1.Script(t, admin+strings.Replace(steps[3], "KEY", key[len(key)-1], 1))
-	renamed.Script(t, strings.TrimSpace(join)+" --ignore-preflight-errors SystemVerification,NumCPU,ImagePull,"+
+	wantShell(t, m1, 0, "/etc/kubernetes/pki/sa.key", steps[4])
+	renamed.Script(t, strings.TrimSpace(join)+" "+steps[6]+" --ignore-preflight-errors SystemVerification,NumCPU,ImagePull,"+
 		"FileContent--proc-sys-net-ipv4-ip_forward")
-	d.recovers(renamed, steps[5])
+	d.recovers(renamed, steps[8])
 	wantServing(renamed)
 }

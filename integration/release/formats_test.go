@@ -31,7 +31,7 @@ var inCompat = []string{
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
-var unreleased = []string{"users/1", "compared/1", "signers/3", "signers/4"}
+var unreleased = []string{"users/1", "compared/1", "signers/3", "signers/4", "settings/1"}
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{

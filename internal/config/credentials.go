@@ -33,8 +33,8 @@ var credentialNames = map[string]string{ //nolint:gosec // names, not values
 	"clusters[].tls.cert":                "etcd-cert",
 	"clusters[].tls.key":                 "etcd-key",
 	"clusters[].password_file":           "etcd-password",
-	"clusters[].ping.url_file":           pingCredential,
-	"notify.urls_file":                   "notify-urls",
+	"clusters[].ping.url_file":           PingCredential,
+	"notify.urls_file":                   NotifyCredential,
 	"listen_tls.cert":                    "listen-cert",
 	"listen_tls.key":                     "listen-key",
 	"listen_tls.token_file":              "listen-token",
@@ -106,7 +106,7 @@ func (r *resolver) credentialsOf(path, name string) []string {
 	switch i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool { return strings.HasPrefix(path, cl.at+".") }); {
 	case i < 0:
 		return []string{name}
-	case name == pingCredential && i > 0:
+	case name == PingCredential && i > 0:
 		return []string{name + "." + r.Clusters[i].Name}
 	default:
 		return []string{name + "." + r.Clusters[i].Name, name}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -37,9 +38,9 @@ func CopyCredentials(root string, skipped func(error)) error {
 	return os.WriteFile(filepath.Join(dir, ".environment"), []byte(variables), 0o400)
 }
 
-// credentialSources returns the file of each credential: the one that the unit or a drop-in names, or else
-// the one that root's commands use.
-func credentialSources(root string) (map[string]string, error) {
+// loadedCredentials returns the file that the unit or a drop-in names for each credential; "" for one that
+// systemd keeps encrypted.
+func loadedCredentials(root string) (map[string]string, error) {
 	const daemon = "stewardd.service"
 	service, err := unit.Load(tree.Tree(root), daemon)
 	if err != nil {
@@ -56,6 +57,23 @@ func credentialSources(root string) (map[string]string, error) {
 			sources[name] = file
 		}
 	}
+	for _, setting := range []string{"LoadCredentialEncrypted", "SetCredentialEncrypted"} {
+		for _, e := range unit.List(service.Entries, "Service", setting) {
+			name, _, _ := strings.Cut(e.Value, ":")
+			sources[name] = ""
+		}
+	}
+	return sources, nil
+}
+
+// credentialSources returns the file of each credential: the one that the unit or a drop-in names, or else
+// the one that root's commands use.
+func credentialSources(root string) (map[string]string, error) {
+	sources, err := loadedCredentials(root)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(sources, func(_, file string) bool { return file == "" })
 	if sources["etcd-key"] == "" {
 		// The daemon reports an invalid configuration.
 		if c, err := Resolve(Options{Path: filepath.Join(root, DefaultPath), Root: root}); err == nil {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"path/filepath"
 	"time"
 
@@ -21,8 +22,41 @@ type Ping struct {
 	URLFile string `yaml:"url_file"`
 }
 
-// pingCredential is not shared by several clusters: the backups of one would hide the failures of another.
-const pingCredential = "ping-url"
+// The credentials with URLs.
+const (
+	NotifyCredential = "notify-urls"
+	// PingCredential is not shared by several clusters: the backups of one would hide the failures of another.
+	PingCredential = "ping-url"
+)
+
+// URLSources returns the file from which the daemon gets each credential with URLs, on the machine below
+// root; "" if systemd keeps it encrypted. The result does not depend on this process's own credentials.
+func (c *Config) URLSources(root string) map[string]string {
+	sources := map[string]string{
+		NotifyCredential: filepath.Join(credentialsDir, NotifyCredential),
+		PingCredential:   filepath.Join(credentialsDir, PingCredential),
+	}
+	loaded, _ := loadedCredentials(root) // without a unit, the defaults apply
+	for name, file := range loaded {
+		if name == NotifyCredential || name == PingCredential || strings.HasPrefix(name, PingCredential+".") {
+			sources[name] = file
+		}
+	}
+	configure := func(name, field, file string) {
+		if file != "" && c.origin(field).Kind != originCredential {
+			sources[name] = file
+		}
+	}
+	configure(NotifyCredential, "notify.urls_file", c.Notify.URLsFile)
+	for i, cl := range c.Clusters {
+		name := PingCredential
+		if i > 0 {
+			name += "." + cl.Name
+		}
+		configure(name, cl.at+".ping.url_file", cl.Ping.URLFile)
+	}
+	return sources
+}
 
 // NotifyURLs returns the content of notify.urls_file; "" if none is configured. Load does not check this
 // file, so that it cannot stop backups.

@@ -9,6 +9,8 @@ type Facts struct {
 	Plan *plan.Status
 	// Policies describe the retention policies that daemons prune by, each with its hosts.
 	Policies []string
+	// Senders are the masters that have lately said what they send.
+	Senders []Sender
 	// Rename is nil unless this machine has lately backed up the same etcd under another name.
 	Rename *Rename
 }
@@ -19,4 +21,10 @@ type Rename struct {
 	Name, Repository string
 	// NeedsSetup reports that the configured join code has no roster under the new name.
 	NeedsSetup bool
+}
+
+// A Sender is a master, by whether it sends notifications and pings.
+type Sender struct {
+	Host            string
+	Notifies, Pings bool
 }

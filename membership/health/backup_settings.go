@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"crypto/x509"
 	"strings"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership/pki/check"
+	"etcd-steward/internal/upkeep"
 )
 
 // judgeSettings reports settings that belong to the cluster, and that machines have changed for themselves.
@@ -20,6 +22,7 @@ func (b backupJudge) judgeSettings() {
 			Next:     hint.F("set the same retention and snapshot.timezone on each, then: {systemctl reload stewardd}"),
 		})
 	}
+	b.judgeSenders()
 	r := facts.Rename
 	if r == nil {
 		return
@@ -34,6 +37,46 @@ func (b backupJudge) judgeSettings() {
 		f.Next = hint.F("to go back, set the name %s again, then: {systemctl reload stewardd}; to keep the new name, for a new card and join code, on one master: {steward setup}; then on the others: {steward setup --join}", r.Name)
 	}
 	b.add(severity, "cluster-renamed", 0, f)
+}
+
+// judgeSenders leaves out the masters that publish nothing, of which it cannot tell.
+func (b backupJudge) judgeSenders() {
+	all := slices.Clone(aside.Of(&b.Backup).Senders)
+	// A member's name need not be its host's. So another host counts as removed only if no member is left over.
+	hosts, names := hostsOf(all), b.memberNames()
+	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !hasHost(hosts, name) }) {
+		all = slices.DeleteFunc(all, func(s upkeep.Sender) bool { return !b.isMember(s.Host) })
+	}
+	var lacks, have, files []string
+	for _, c := range []struct {
+		what, file string
+		sends      func(upkeep.Sender) bool
+	}{
+		{"notifications", "notify-urls", func(s upkeep.Sender) bool { return s.Notifies }},
+		{"pings", "ping-url", func(s upkeep.Sender) bool { return s.Pings }},
+	} {
+		silent := hostsOf(slices.DeleteFunc(slices.Clone(all), c.sends))
+		sending := slices.DeleteFunc(hostsOf(all), func(host string) bool { return slices.Contains(silent, host) })
+		if len(silent) > 0 && len(sending) > 0 {
+			lacks = append(lacks, "no "+c.what+" from "+strings.Join(silent, ", "))
+			have = append(have, c.what+" come from "+strings.Join(sending, ", "))
+			files = append(files, "/etc/steward/credentials/"+c.file)
+		}
+	}
+	if len(files) > 0 {
+		b.add(Warning, "notify-differs", 0, draft{
+			Text: "masters differ: " + strings.Join(lacks, "; "), Evidence: strings.Join(have, "; "),
+			Next: hint.Plain("give each master the same " + strings.Join(files, " and ")),
+		})
+	}
+}
+
+func hostsOf(all []upkeep.Sender) (hosts []string) {
+	for _, s := range all {
+		hosts = append(hosts, s.Host)
+	}
+	slices.Sort(hosts)
+	return hosts
 }
 
 // judgeCredentials gives a token the periods of a certificate. A token is never critical: `steward recover`

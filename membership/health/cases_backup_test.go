@@ -343,6 +343,20 @@ var backupCases = []judgeCase{
 		"two policies", func(in *Input) { aside.Of(in.Backup).Policies = []string{"m1: daily 90", "m2: daily 7"} },
 		[]finding{{Warning, "retention-differs", "", "m1: daily 90; m2: daily 7", "same retention"}},
 	},
+	{"all masters notify", senders(sender{Host: "m1", Notifies: true}, sender{Host: "m2", Notifies: true}), nil},
+	{"the others publish nothing", senders(sender{Host: "m1", Notifies: true, Pings: true}), nil},
+	{
+		"a silent master has been replaced", senders(sender{Host: "m0"}, sender{Host: "m1", Pings: true},
+			sender{Host: "m2", Pings: true}, sender{Host: "m3", Pings: true}), nil,
+	},
+	{
+		"a silent master", senders(sender{Host: "m1", Notifies: true, Pings: true}, sender{Host: "m2", Pings: true}),
+		[]finding{{Warning, "notify-differs", "", "notifications come from m1", "credentials/notify-urls"}},
+	},
+	{
+		"a master without pings", senders(sender{Host: "node1"}, sender{Host: "node2", Pings: true}),
+		[]finding{{Warning, "notify-differs", "", "pings come from node2", "credentials/ping-url"}},
+	},
 	{"a rename", renamed(true), []finding{{Warning, "cluster-renamed", "", "s3://b/main", "setup --join"}}},
 	{"a rename after setup", renamed(false), []finding{{Info, "cluster-renamed", "", "s3://b/main", "setup --card"}}},
 	{"a token for a year", withToken("", 365*day), nil},
@@ -375,4 +389,10 @@ func withPlan(kind string, idle time.Duration) func(*Input) {
 			Made: now.Add(-24 * time.Hour), Changed: now.Add(-idle),
 		}
 	}
+}
+
+type sender = upkeep.Sender
+
+func senders(all ...sender) func(*Input) {
+	return func(in *Input) { aside.Of(in.Backup).Senders = all }
 }

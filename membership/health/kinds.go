@@ -192,6 +192,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("retention", trait.OfBackups, trait.Published, trait.WarningAlerts),
 	// warning: Machines prune by different retention policies or time zones.
 	row("retention-differs", trait.OfBackups, trait.WarningAlerts),
+	// warning: Some masters send notifications or pings, and others do not.
+	row("notify-differs", trait.OfBackups),
 	// warning until setup has run, then info: This machine has backed up the cluster under another name.
 	row("cluster-renamed", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
 	// warning at 2 intervals (2 days); info in a new repository: No backup was read back recently.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"cmp"
 	"context"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
+	"etcd-steward/internal/backup/settings"
 )
 
 const (
@@ -39,11 +41,25 @@ func (p *publisher) publishPolicy(loop context.Context, now time.Time) {
 	p.pulse.beat(p.id("store"))
 	ctx, cancel := context.WithTimeout(loop, publishLimit)
 	defer cancel()
-	if err := pruning.Publish(ctx, p.repo.Repo, p.cfg, p.host, now); err != nil {
-		p.log.Debug("retention policy not published", "error", err)
+	if err := errors.Join(p.publishSettings(ctx, now), pruning.Publish(ctx, p.repo.Repo, p.cfg, p.host, now)); err != nil {
+		p.log.Debug("settings not published", "error", err)
 		return
 	}
 	p.policyAt = now
+}
+
+// publishSettings is only for masters. A janitor takes no snapshots.
+func (p *publisher) publishSettings(ctx context.Context, now time.Time) error {
+	if p.maxAge == 0 {
+		return nil
+	}
+	own := settings.Master{
+		Host: p.host, At: now.UTC(), Notifies: len(p.channels.targets) > 0, Pings: p.channels.ping != nil,
+	}
+	if p.cfg.CAKeysChosen() {
+		own.CAKeys = &p.cfg.Kit.CAKeys
+	}
+	return settings.Publish(ctx, p.repo.Repo, own)
 }
 
 // publishIfDue stores the findings if they have changed, or are due to be repeated.

@@ -309,4 +309,8 @@ type Unfinished struct {
 	DaemonDown bool `json:"daemon_down,omitempty"`
 	NeedsCode  bool `json:"needs_join_code,omitempty"`
 	NeedsKeys  bool `json:"needs_keys,omitempty"`
+	// LacksURLs reports a new master that has no node kit to take its notification and ping URLs from.
+	// KitsHaveURLs reports that another master is known to have some.
+	LacksURLs    bool `json:"lacks_urls,omitempty"`
+	KitsHaveURLs bool `json:"kits_have_urls,omitempty"`
 }

@@ -11,11 +11,13 @@ import (
 )
 
 // joinByKubeadm prints the steps in the order that kubeadm needs: kubeadm refuses to join beside a dead
-// member.
+// member. It copies only the CAs and the service account key (certsToTransfer in its phase copycerts), and
+// advertises the address of the default route.
 func (s *scene) joinByKubeadm(m Master, move Move, st standing) Choice {
 	there := func(what string, command hint.Text) hint.Text {
 		return hint.F("on %s, %s: %s", hostOf(st.alive[0].Label()), what, command.Elsewhere())
 	}
+	const manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 	var steps []hint.Text
 	if has(st.dead, Member{Name: move.Old}) {
 		steps = append(steps, there("remove the dead member", hint.F("{steward member remove %s}", move.Old)))
@@ -24,7 +26,12 @@ func (s *scene) joinByKubeadm(m Master, move Move, st standing) Choice {
 		there("remove its node", hint.F("{kubectl delete node %s --ignore-not-found}", move.Old)),
 		there("get a certificate key", hint.F("{kubeadm init phase upload-certs --upload-certs}")),
 		there("get the join command", hint.F("{kubeadm token create --print-join-command --certificate-key KEY}")),
-		hint.F("on %s, type the command that it prints", m.Host),
+		there("list the API server's files", hint.F("{grep -e =/ -e path: %s}", manifest)),
+		hint.F("copy those that you have added, such as the encryption configuration and the audit policy, to %s: "+
+			"kubeadm brings only its own certificates and keys", m.Host),
+		hint.F("on %s, type the join command, and add: --apiserver-advertise-address %s", m.Host,
+			cmp.Or(move.Address, "IP")),
+		hint.F("on %s, repeat any edits by hand of %s", m.Host, manifest),
 		hint.F("on %s, start the backups: %s", m.Host, hint.F("{steward recover}")))
 	return typed(m.Host+" is an empty machine, which kubeadm must join to the cluster.",
 		"If "+move.Old+" is lost for good", steps, hint.Text{})

@@ -125,6 +125,7 @@ func TestSuccessorLimits(t *testing.T) {
 		return Wishes{Mapped: true, MapSize: 1, Point: "--map", Move: Move{old, "n3", "10.0.0.13"}}
 	}
 	withKeys := func(m *Master) { m.Packaged.Revision = 7 }
+	withKubeadm := func(m *Master) { m.Packaged, m.HasKubeadm = nil, true }
 	wiped, gone := mapped("m3"), mapped("m3")
 	wiped.Wiped, gone.Gone = []string{"n3"}, []string{"m1", "m2"}
 	for name, c := range map[string]struct {
@@ -146,8 +147,10 @@ func TestSuccessorLimits(t *testing.T) {
 			differs: func(m *Master) { m.Store.KitHosts = []string{"m1"} }, wishes: mapped("m3"), want: Refuse,
 			says: "steward tls issue --member n3 --host 10.0.0.13",
 		},
-		"kubeadm": {
-			differs: func(m *Master) { m.Packaged, m.HasKubeadm = nil, true }, want: Refuse, says: "kubeadm token create",
+		"kubeadm":           {differs: withKubeadm, want: Refuse, says: "kubeadm token create"},
+		"kubeadm's address": {differs: withKubeadm, want: Refuse, says: "--apiserver-advertise-address 10.0.0.13"},
+		"what kubeadm does not copy": {
+			differs: withKubeadm, want: Refuse, says: "the encryption configuration and the audit policy",
 		},
 		"it was removed, and only its host has a kit": {
 			differs: func(m *Master) { m.Store.Members, m.Store.KitHosts = m.Store.Members[:2], []string{"host3"} },

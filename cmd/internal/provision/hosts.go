@@ -1,12 +1,14 @@
 package provision
 
 import (
+	"errors"
 	"context"
 	"slices"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/trust"
+	"etcd-steward/backup/repo/roster"
 )
 
 // Hosts are the keys of a roster, by what they are for.
@@ -33,4 +35,14 @@ func SortHosts(ctx context.Context, r *repo.Repo, roster []trust.Pin) (h Hosts) 
 		}
 	}
 	return h
+}
+
+// HasMasters reports whether setup or a daemon has ever used a repository.
+func HasMasters(ctx context.Context, r *repo.Repo) (bool, error) {
+	if _, err := roster.Read(ctx, r.Documents(), trust.Key{}); !errors.Is(err, roster.ErrMissing) {
+		return true, nil // also in doubt
+	}
+	daemons, err := r.Marks().Daemons(ctx)
+	reports, unusable, unread := r.Marks().Findings(ctx)
+	return len(daemons)+len(reports)+len(unusable) > 0, errors.Join(err, unread)
 }

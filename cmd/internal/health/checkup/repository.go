@@ -13,6 +13,9 @@ import (
 	"etcd-steward/cmd/internal/backup/memory"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/membership/health"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/settings"
+	"etcd-steward/internal/upkeep"
 )
 
 // searched is how many of the newest backups, and of their verifications, are usually read at most.
@@ -57,7 +60,7 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *backup.Listing)
 			return rd.Facts, err
 		}
 	}
-	for _, read := range []func(context.Context) error{rd.readRehearsal, rd.readDaemons, rd.readPause} {
+	for _, read := range []func(context.Context) error{rd.readRehearsal, rd.readDaemons, rd.readSenders, rd.readPause} {
 		if err := read(ctx); err != nil && !isUnusable(err) { // no restore needs these
 			return rd.Facts, err
 		}
@@ -94,6 +97,17 @@ func (r reader) readDaemons(ctx context.Context) (err error) {
 	// A change log that was turned off leaves its last mark behind.
 	b.Recording = records || b.Recording && !configured.After(b.Through)
 	r.Jobs, err = r.repo.Marks().Daemons(ctx)
+	return err
+}
+
+func (r reader) readSenders(ctx context.Context) error {
+	all, err := settings.Read(ctx, r.repo)
+	facts := aside.Of(&r.Backup)
+	for _, m := range all {
+		if r.Backup.Read.Sub(m.At) <= settings.Lasts {
+			facts.Senders = append(facts.Senders, upkeep.Sender{Host: m.Host, Notifies: m.Notifies, Pings: m.Pings})
+		}
+	}
 	return err
 }
 

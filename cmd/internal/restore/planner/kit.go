@@ -23,6 +23,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/move"
+	"etcd-steward/cmd/internal/provision"
 )
 
 // KitOptions choose a node kit, and say what becomes of it. The zero value restores this machine's newest.
@@ -64,6 +65,7 @@ type RestoredKit struct {
 	identities []age.Identity
 	args       []string // of the command that restores this kit
 	brief      bool
+	urls       map[string][]byte
 }
 
 // OpenKit finds, decrypts and reads the requested kit. Another version of this machine's kit keeps its map.
@@ -115,6 +117,9 @@ func (k *RestoredKit) loadKit(ctx context.Context, n *Node, from string, id obje
 	}
 	k.Missing, k.args = content.Missing, []string{"--host", k.Host, "--id", string(k.ID)}
 	k.NeededKeys = content.NeededKeys()
+	if n.Kit.To == "" {
+		k.urls = content.TakeURLs()
+	}
 	if k.Map != nil {
 		k.args = append(k.args, "--map", k.Map.Text)
 	}
@@ -190,7 +195,7 @@ func checkKitAddress(k *kit.Kit) error {
 // ExecuteKit writes the files, and starts the programs of the machine.
 func (n *Node) ExecuteKit(ctx context.Context, out *RestoredKit, content *kit.Kit) (err error) {
 	if out.Dir == "" {
-		if err := n.recordKit(out); err != nil {
+		if err := errors.Join(n.recordKit(out), provision.KeepURLs(n.StateDir, out.repo, out.urls)); err != nil {
 			return err
 		}
 		if err := install.HoldEtcds(ctx, setup.NewControl(n.Machine())); err != nil {

@@ -22,6 +22,8 @@ type DaemonTask struct {
 	afterPlanner bool
 	// ByHand reports a configuration that setup refuses. Only the unit is left to start.
 	ByHand bool
+	// lacking is set if ByHand is, since only setup restores URLs.
+	lacking provision.Lacking
 }
 
 // FindDaemonTask returns what is left to do here. It does not start the daemon itself: only a person has the
@@ -40,7 +42,10 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 		return DaemonTask{command: hint.F("{steward recover --card-file %s}", path).Elsewhere()}
 	}
 	if !s.Config.HasDefault() || path != "" && path != config.DefaultPath {
-		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}"), ByHand: true}
+		return DaemonTask{
+			command: hint.F("{systemctl enable --now stewardd}"), ByHand: true,
+			lacking: provision.Machine{Root: "/"}.LackingURLs(s.Config),
+		}
 	}
 	if mustJoin(ctx, s) {
 		return DaemonTask{command: setupHint(s, "--join"), withoutCode: setupHint(s, "--new-code")}
@@ -89,6 +94,7 @@ func (d DaemonTask) PrintItem(page *term.Page) {
 		page.Line("    If the join code is lost, instead:")
 		page.Line("      %s", d.withoutCode)
 	}
+	d.lacking.PrintItem(page, command.Hostname())
 }
 
 // NoteDaemonTask ends a command that has no other checklist.

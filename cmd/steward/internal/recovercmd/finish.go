@@ -131,6 +131,9 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	if err != nil {
 		return err
 	}
+	if err := r.fetchURLs(ctx, m); err != nil && ctx.Err() == nil { // the checklist names them
+		r.Note("%s gets no notification and ping URLs from the node kits: %v", m.name, err)
+	}
 	if m.manner.Brief {
 		r.Note("%s: starting stewardd", m.name)
 	}
@@ -154,6 +157,24 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	if fail.ExitCode(err) == fail.Wanting {
 		r.Note("%v", err)
 		return nil
+	}
+	return err
+}
+
+// fetchURLs asks for the identity only if that is known to be of use.
+func (r *run) fetchURLs(ctx context.Context, m *master) error {
+	u := m.facts.Unfinished
+	if !u.LacksURLs || len(r.secrets.identities) == 0 && (!u.KitsHaveURLs || !r.Interactive()) {
+		return nil
+	}
+	if len(r.secrets.identities) == 0 {
+		r.Note("The node kits have the notification and ping URLs for %s. Enter skips them.", m.name)
+	}
+	secrets, err := r.readingSecrets(ctx, m)
+	if err == nil {
+		step := task(local.FetchURLs)
+		step.Replaces = r.wishes.Move.Old
+		_, err = m.Do(ctx, step, secrets, ignorePlan)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/cmd/internal/provision"
 )
 
 // A finishedRestore is a restore plan that is done, on its first master.
@@ -35,6 +36,8 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	}
 	if !f.basis.Clone {
 		defer noteAcceptance(ctx, f.Session)
+	} else if err := provision.ForgetURLs(f.StateDir()); err != nil {
+		return err
 	}
 	reconciled, unverified := f.verifyKubernetes(ctx, f.Machine())
 	if err := f.showChecklist(ctx, st, reconciled); err != nil {

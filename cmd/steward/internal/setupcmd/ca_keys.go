@@ -9,8 +9,8 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// chooseCAKeys decides whether the node kit has the keys of authorities. Without a person or a flag, the
-// choice stays open.
+// chooseCAKeys decides whether the node kit has the keys of authorities. A new master follows the first
+// one. Without a person or a flag, an existing installation's choice stays open.
 func (u *setupRun) chooseCAKeys(ctx context.Context) error {
 	cl, include := &u.before.Clusters[0], u.options.caKeys
 	if owner := u.Machine().Owner; include && owner != nil && owner.Token() == "" && owner.Controller == nil {
@@ -25,11 +25,21 @@ func (u *setupRun) chooseCAKeys(ctx context.Context) error {
 	case encrypted && cl.CAKeysChosen():
 		u.answers.CAKeys = &cl.Kit.CAKeys
 		return nil
-	case !encrypted, !u.Interactive(), u.Flags.Yes:
+	case !encrypted:
+		return nil
+	case u.options.join && u.before.Trust.RosterKey == "" && !u.service.Enabled && len(u.masters) > 0 &&
+		u.masters[0].CAKeys != nil:
+		u.answers.CAKeys = u.masters[0].CAKeys
+		u.Note("as on %s: --ca-keys=%t", u.masters[0].Host, *u.answers.CAKeys)
 		return nil
 	}
-	files := checkup.CAKeys(u.Machine())
-	if len(files) == 0 {
+	files, canAsk := checkup.CAKeys(u.Machine()), u.Interactive() && !u.Flags.Yes
+	if len(files) == 0 || !canAsk && !u.isNewInstallation {
+		return nil
+	}
+	if !canAsk {
+		u.Note("the encrypted node kit includes the CA keys; --ca-keys=false keeps them out")
+		u.answers.CAKeys = new(true)
 		return nil
 	}
 	command.NoteCommands(u.Call, "A lost master cannot be fully restored without these CA keys", files...)

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/backup/settings"
 )
 
 // setupRun is one run of `steward setup`.
@@ -41,6 +42,9 @@ type setupRun struct {
 	repo       *repo.Repo
 	enrollment provision.Enrollment
 	result     setupResult
+	// masters are those of the roster that have published their settings.
+	masters           []settings.Master
+	isNewInstallation bool
 }
 
 // setupResult is the answer of `steward setup`.
@@ -76,7 +80,8 @@ type setupResult struct {
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askName, u.reachStore,
-		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.chooseCAKeys, u.offerHealing,
+		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.readMasters,
+		u.chooseCAKeys, u.offerHealing,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -106,6 +111,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if u.originOf("trust.key_file") == "default" {
 		files = append(files, u.machine.EarlierKey(u.Config.UserKeyFile())...)
 	}
+	files = append(files, u.inheritedURLs(ctx)...)
 	// The identity comes first: no configuration names a recipient whose identity is not on disk.
 	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
 		return err
@@ -139,7 +145,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if term.IsTerminal(u.Stdout) {
 		ending = u.printOnTerminal
 	}
-	return cmp.Or(u.Answer(u.result, ending), u.unprotected, u.result.unprovenSecondary())
+	return cmp.Or(u.Answer(u.result, ending), u.noteLackingURLs(), u.unprotected, u.result.unprovenSecondary())
 }
 
 // applyChanges writes no file until the store has passed its test.
@@ -177,6 +183,9 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	}
 	if u.identity != nil {
 		u.Note("created the identity %s", u.identity[0].Path)
+	}
+	if err := provision.ForgetURLs(u.StateDir()); err != nil {
+		return err
 	}
 	return provision.Start(ctx)
 }

@@ -47,6 +47,8 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{}, noteFormer(j.Call, j.Members)
 	case Restart:
 		return Outcome{}, j.restart(ctx)
+	case FetchURLs:
+		return Outcome{}, j.fetchURLs(ctx)
 	case Enroll, NewCode:
 		return j.enrollSuccessor(ctx)
 	case Revoke:

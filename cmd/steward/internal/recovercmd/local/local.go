@@ -116,6 +116,7 @@ const (
 	NoteFormer Task = "note-former" // keep Members as the voters that are expected back
 	Clear      Task = "clear"       // set the data of a package's etcd aside
 	Restart    Task = "restart"
+	FetchURLs  Task = "fetch-urls"
 	Enroll     Task = "enroll"
 	NewCode    Task = "new-code"
 	Revoke     Task = "revoke"

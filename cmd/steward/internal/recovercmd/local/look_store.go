@@ -337,4 +337,5 @@ func (l *look) findUnfinished(ctx context.Context) {
 	// If this look had no keys either, the machine has a role or a profile.
 	u.NeedsKeys = u.DaemonDown && !daemon.ByHand && !l.hasKeys() && ExportedKeys().Keys.ID != "" &&
 		ability.OfURL(l.Config.Store).Settings == ability.S3
+	l.findURLs(ctx)
 }

@@ -25,7 +25,7 @@ const (
 	strayMark   = "stray"   // empty; an etcd with other data has served this machine's API server
 	planMark    = "plan"    // the ID of the restore that was planned here, and in a second line its [request]
 	leftMark    = "left"    // what that restore has left for the person
-	emptyMark   = "empty"   // empty; the machine had no member
+	emptyMark   = "empty"   // empty; the machine had no member, or no settings of steward
 	addressMark = "address" // a newAddress
 	taskMark    = "task"    // the [Step.Leave] of the change
 	lostMark    = "lost"    // the host whose signing key this machine's has replaced; empty if unknown

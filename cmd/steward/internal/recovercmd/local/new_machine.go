@@ -1,9 +1,9 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
@@ -14,6 +14,8 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/settings"
 )
 
 // findPackaged returns the directory of an etcd that only a package has installed; nil if there is none.
@@ -45,25 +47,56 @@ func (j *job) noteEmpty() error {
 	return marksOf(j.Call).write(emptyMark, "")
 }
 
-// printUnprotected adds what a master that was empty lacks, since no kit or card has brought it back.
+// printUnprotected adds what a new master lacks, since no kit or card has brought it back.
 func printUnprotected(s *command.Session, page *term.Page) {
 	_, wasEmpty := marksOf(s.Call).read(emptyMark)
+	_, hasNewKey := marksOf(s.Call).read(lostMark)
 	e, err := s.Machine().Etcd(s.EtcdName())
-	if wasEmpty && err == nil && s.Config.Store != "" {
+	if (wasEmpty || hasNewKey) && err == nil && s.Config.Store != "" {
 		printProtections(page, s.Config, command.Hostname(), len(e.InitialCluster()))
 	}
 }
 
 func printProtections(page *term.Page, cfg *config.Config, host string, members int) {
-	urls, _ := cfg.NotifyURLs() // nothing is sent to those of an unreadable file
-	if strings.TrimSpace(urls) == "" {
-		page.Line("[ ] %s sends NO NOTIFICATIONS. Write their URLs to this file there:", host)
-		page.Line("      %s", hint.F("(umask 077; editor /etc/steward/credentials/notify-urls)"))
-	}
+	provision.Machine{Root: "/"}.LackingURLs(cfg).PrintItem(page, host)
 	if members > 1 && !cfg.Clusters[0].HealingChosen() {
 		page.Line("[ ] %s does not heal itself. To turn that on, type there:", host)
 		page.Line("      %s", hint.F("{steward setup --heal}").Elsewhere())
 	}
+}
+
+// findURLs says whether a new master has restored no kit, and so must look for its URLs in the store.
+func (l *look) findURLs(ctx context.Context) {
+	u := &l.facts.Unfinished
+	_, wasEmpty := marksOf(l.Call).read(emptyMark)
+	lacking := provision.Machine{Root: "/"}.LackingURLs(l.Config)
+	if !u.DaemonDown || !wasEmpty && !u.NeedsCode || l.Config.Encryption.None || len(l.quiet.Repos) == 0 ||
+		lacking == (provision.Lacking{}) {
+		return
+	}
+	if _, hasKit := provision.KeptURLs(l.StateDir(), l.quiet.Repos[0]); hasKit {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	masters, _ := settings.Read(ctx, l.quiet.Repos[0]) // they decide only about a question
+	u.LacksURLs = true
+	u.KitsHaveURLs = slices.ContainsFunc(masters, func(m settings.Master) bool { return m.Notifies || m.Pings })
+}
+
+// fetchURLs leaves the URLs of another master's kit for setup.
+func (j *job) fetchURLs(ctx context.Context) error {
+	s, err := j.Session()
+	if err != nil {
+		return err
+	}
+	quiet := s.Silent()
+	quiet.TypedIdentities = j.secrets.Identities
+	urls, err := command.FindURLs(ctx, quiet, cmp.Or(j.Replaces, command.Hostname()))
+	if err != nil || len(urls) == 0 {
+		return err
+	}
+	return provision.KeepURLs(s.StateDir(), quiet.Repos[0], urls)
 }
 
 // enrollSuccessor is enroll with a mark of the lost host, which a later run could not tell.

@@ -112,7 +112,9 @@ func (j *job) applyCard(ctx context.Context) error {
 	}
 	j.Call.Note("writing the settings of the recovery card")
 	j.Call.Sources.Card = nil // setup must see the machine as it is
-	_, err = j.setup(ctx, card...)
+	if _, err = j.setup(ctx, card...); err == nil {
+		err = marksOf(j.Call).write(emptyMark, "")
+	}
 	if _, isChanged := marksOf(j.Call).read(changedMark); err != nil || isChanged {
 		return err
 	}

@@ -1,0 +1,57 @@
+package setupcmd
+
+import (
+	"context"
+	"slices"
+
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/settings"
+	"etcd-steward/internal/term"
+)
+
+// readMasters finds out what the masters so far have chosen, before a successor's daemon replaces the
+// document of its namesake.
+func (u *setupRun) readMasters(ctx context.Context) (err error) {
+	u.isNewInstallation = !u.options.join && !u.service.Enabled && !u.service.Active && u.before.Trust.RosterKey == ""
+	if u.repo == nil {
+		return nil
+	}
+	if u.isNewInstallation {
+		isUsed, err := provision.HasMasters(ctx, u.repo)
+		if u.isNewInstallation = !isUsed; err != nil {
+			return err
+		}
+	}
+	u.masters, err = settings.OfRoster(ctx, u.repo, u.enrollment.Roster.Hosts)
+	return err
+}
+
+// noteLackingURLs names what a new master of a cluster lacks, unless the other masters are known to lack it
+// too. `steward recover` has a checklist of its own.
+func (u *setupRun) noteLackingURLs() error {
+	if u.service.Enabled && !u.service.Pending || u.isNewInstallation || u.Parent != nil {
+		return nil
+	}
+	l := u.machine.LackingURLs(u.Config)
+	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Notifies }) {
+		l.Notify = ""
+	}
+	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Pings }) {
+		l.Ping = ""
+	}
+	return u.PrintTo(u.Stderr, func(p *term.Page) { l.PrintItem(p, command.Hostname()) })
+}
+
+// inheritedURLs returns the files with the URLs of the master that this one succeeds. A machine with a card
+// and without a kit gets them if the identity is at hand.
+func (u *setupRun) inheritedURLs(ctx context.Context) []provision.File {
+	urls, hasKit := provision.KeptURLs(u.StateDir(), u.repo)
+	if !hasKit && !u.service.Enabled && u.before.Trust.RosterKey != "" && u.Parent == nil {
+		var err error
+		if urls, err = command.FindURLs(ctx, u.Silent(), command.Hostname()); err != nil {
+			u.Warn("the notification and ping URLs were not restored: %v", err)
+		}
+	}
+	return u.machine.URLFiles(u.before, urls)
+}
