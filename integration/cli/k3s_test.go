@@ -108,7 +108,7 @@ func setUpK3s(t *testing.T, n *machines.Net) {
 	recipient := regexp.MustCompile(`age1\w+`).FindString(wantShell(t, first, 0, "", "cd /root; steward identity new 2>&1"))
 	card := wantShell(t, first, 0, k3sToken+": NOT IN THE BACKUPS", setup+"--ca-keys=false --recipient "+recipient)
 	wantShell(t, first, 0, "steward setup --ca-keys",
-		"sed -i /ca_keys/d /etc/steward/steward.yaml; steward health || test $? = 3")
+		"sed -i 's/, kit: {ca_keys: false}//' /etc/steward/steward.yaml; steward health || test $? = 3")
 	wantShell(t, first, 3, "kit is empty(.|\n)*"+k3sToken,
 		"steward restore kit --yes --identity /root/steward-identity.txt")
 	wantShell(t, first, 0, "node kit", "steward setup --yes --ca-keys; steward backup kit")

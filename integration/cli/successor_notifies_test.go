@@ -60,12 +60,13 @@ func TestSuccessorsNotify(t *testing.T) {
 		m.WriteFile(t, cardFile, d.card, 0o600, "")
 		wantShell(t, m.Machine, 0, "", fmt.Sprintf("steward setup --from-card %s; echo %s | AWS_ACCESS_KEY_ID=%s "+
 			"AWS_SECRET_ACCESS_KEY=%s steward member replace %s --identity /dev/stdin --yes", cardFile, d.identity,
-			d.s3.Access, d.s3.Secret, m.Name))
+			d.s3.Access, d.s3.Secret, m.MemberName))
 	}
 	replaceByHand(m2)
 	screens += converse(t, m2.Machine, "steward setup --join", append(daemonKeys, "Join code", d.code, "[y/N]", "y")...)
 	replaceByHand(m3)
-	m3.Script(t, "rm -r /etc/steward/* "+defaultState) // as after kubeadm join: a member, and nothing of steward
+	// As after kubeadm join: a member, and nothing of steward.
+	m3.Script(t, "rm -r /etc/steward/* "+defaultState+"; steward setup --from-card "+cardFile)
 	screens += d.recovers(m3.Machine, d.plain(m3.Machine))
 
 	for _, m := range d.c.Members {
@@ -96,7 +97,7 @@ func TestSetupCAKeys(t *testing.T) {
 		placeCAKey(f, m)
 		m.Install(t, s3.CA.File, "/root/ca.pem")
 	}
-	const encrypted, forget = "--new-identity /root/id ", "sed -i /ca_keys/d /etc/steward/steward.yaml; "
+	const encrypted, forget = "--new-identity /root/id ", "sed -i /kit:/,/ca_keys/d /etc/steward/steward.yaml; "
 	wantChoice := func(m *machines.Member, want string) {
 		t.Helper()
 		wantShell(t, m.Machine, 0, "^ *"+want+"\n?$", "grep ca_keys /etc/steward/steward.yaml || :")
@@ -114,10 +115,18 @@ func TestSetupCAKeys(t *testing.T) {
 		code := printedJoinCode.FindStringSubmatch(wantShell(t, m1.Machine, 0, "", undo+setup+c.flags))[2]
 		join := "echo " + code + " | " + setup + "--join --code-file -"
 		wantChoice(m1, c.want)
-		if i > 0 {
+		if i == 0 { // no kit can bring them back
+			m1.WriteFile(t, "/etc/steward/credentials/notify-urls", "generic+http://127.0.0.1:1/\n", 0o600, "")
+			m1.WriteFile(t, "/etc/steward/credentials/ping-url", "http://127.0.0.1:1/\n", 0o600, "")
+			m1.Systemctl(t, "restart", "stewardd")
+			lab.Eventually(t, time.Minute, "m1 publishes that", func() error {
+				return exec.Command("grep", "-rq", `"pings": true`, s3.Dir).Run()
+			})
+			wantShell(t, m2.Machine, 0, "NO NOTIFICATIONS and NO PINGS.*\n.*/notify-urls.*\n.*/ping-url", join)
+		} else {
 			wantShell(t, m2.Machine, 0, "", undo+join)
-			wantChoice(m2, c.want)
 		}
+		wantChoice(m2, c.want)
 		if c.want != "ca_keys: true" {
 			continue
 		}

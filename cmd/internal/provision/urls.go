@@ -139,7 +139,10 @@ func (m Machine) LackingURLs(cfg *config.Config) (l Lacking) {
 }
 
 // Lacking has the files that a person must fill; "" for one that has URLs.
-type Lacking struct{ Notify, Ping string }
+type Lacking struct {
+	Notify string `json:"notify,omitempty"`
+	Ping string `json:"ping,omitempty"`
+}
 
 // PrintItem adds the task to a checklist.
 func (l Lacking) PrintItem(page *term.Page, host string) {

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
 )
 
 // applyCard is `steward setup --from-card`. Like a pasted card, it replaces no file.
@@ -41,6 +42,10 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 	}
 	if !result.DryRun {
 		err = m.Apply(result.Files)
+	}
+	// After `kubeadm join`, nothing else would tell `steward recover` that this master is new.
+	if here := c.Machine(); err == nil && result.Changed && !result.DryRun && here.Owner == nil && here.HasMember() {
+		err = local.NoteCard(c)
 	}
 	if err != nil {
 		return err

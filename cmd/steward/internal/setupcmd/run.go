@@ -69,6 +69,8 @@ type setupResult struct {
 	Secondaries []secondaryResult `json:"secondaries,omitempty"`
 	// LeftOut are those that get no backups from it.
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
+	// Lacking has the files of a new master that got no URLs.
+	Lacking provision.Lacking `json:"urls_missing,omitzero"`
 
 	confirmation manifest.Confirmation // of Backup
 
@@ -145,7 +147,10 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if term.IsTerminal(u.Stdout) {
 		ending = u.printOnTerminal
 	}
-	return cmp.Or(u.Answer(u.result, ending), u.noteLackingURLs(), u.unprotected, u.result.unprovenSecondary())
+	u.result.Lacking = u.lackingURLs()
+	err = u.Answer(u.result, ending)
+	_ = u.PrintTo(u.Stderr, func(p *term.Page) { u.result.Lacking.PrintItem(p, command.Hostname()) })
+	return cmp.Or(err, u.unprotected, u.result.unprovenSecondary())
 }
 
 // applyChanges writes no file until the store has passed its test.

@@ -7,7 +7,6 @@ import (
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/settings"
-	"etcd-steward/internal/term"
 )
 
 // readMasters finds out what the masters so far have chosen, before a successor's daemon replaces the
@@ -27,11 +26,11 @@ func (u *setupRun) readMasters(ctx context.Context) (err error) {
 	return err
 }
 
-// noteLackingURLs names what a new master of a cluster lacks, unless the other masters are known to lack it
+// lackingURLs returns what a new master of a cluster lacks, unless the other masters are known to lack it
 // too. `steward recover` has a checklist of its own.
-func (u *setupRun) noteLackingURLs() error {
+func (u *setupRun) lackingURLs() provision.Lacking {
 	if u.service.Enabled && !u.service.Pending || u.isNewInstallation || u.Parent != nil {
-		return nil
+		return provision.Lacking{}
 	}
 	l := u.machine.LackingURLs(u.Config)
 	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Notifies }) {
@@ -40,7 +39,7 @@ func (u *setupRun) noteLackingURLs() error {
 	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Pings }) {
 		l.Ping = ""
 	}
-	return u.PrintTo(u.Stderr, func(p *term.Page) { l.PrintItem(p, command.Hostname()) })
+	return l
 }
 
 // inheritedURLs returns the files with the URLs of the master that this one succeeds. A machine with a card

@@ -112,13 +112,19 @@ func (j *job) applyCard(ctx context.Context) error {
 	}
 	j.Call.Note("writing the settings of the recovery card")
 	j.Call.Sources.Card = nil // setup must see the machine as it is
-	if _, err = j.setup(ctx, card...); err == nil {
-		err = marksOf(j.Call).write(emptyMark, "")
-	}
-	if _, isChanged := marksOf(j.Call).read(changedMark); err != nil || isChanged {
+	if _, err = j.setup(ctx, card...); err != nil {
 		return err
 	}
-	return marksOf(j.Call).noteChange(byCard)
+	return NoteCard(j.Call)
+}
+
+// NoteCard marks a machine that has got its settings from a card, so that `steward recover` finishes it.
+func NoteCard(c *command.Call) error {
+	err := marksOf(c).write(emptyMark, "")
+	if _, isChanged := marksOf(c).read(changedMark); err != nil || isChanged {
+		return err
+	}
+	return marksOf(c).noteChange(byCard)
 }
 
 func (j *job) renew(ctx context.Context) error {

@@ -83,6 +83,13 @@
         msg: "{{ item.etcd }} gets NO BACKUPS from this host: {{ item.reason }}. Mend that, and run setup.yml again."
       loop: "{{ (steward_pinned.stdout | from_json).etcds_left_out | default([]) }}"
       loop_control: {label: "{{ item.etcd }}"}
+    - name: Report URLs that have not come back
+      when: urls_missing | length > 0
+      ansible.builtin.debug:
+        msg: "This host lacks notification or ping URLs. Write them to: {{ urls_missing.values() | join(', ') }}"
+      vars:
+        answer: "{{ (steward_led if steward_is_first else steward_joined).stdout | default('{}', true) }}"
+        urls_missing: "{{ (answer if answer is mapping else answer | from_json).urls_missing | default({}) }}"
     - name: Report that nobody prunes
       when: steward_is_first and retention.problem is defined
       ansible.builtin.debug:
