@@ -37,7 +37,7 @@ func TestMachinesMap(t *testing.T) {
 	for i, old := range f.c.Members {
 		old.WriteFile(t, "/etc/kubernetes/pki/etcd/ca.key", f.c.CA.KeyPEM(t), 0o600, "")
 		old.Script(t, "echo 'clusters: [{kit: {ca_keys: true}}]' >>/etc/steward/steward.yaml")
-		old.WriteFile(t, "/etc/steward/credentials/ping-url", "http://127.0.0.1:1/switch\n", 0o600, "")
+		old.WriteFile(t, pingFile, "http://127.0.0.1:1/switch\n", 0o600, "")
 		f.run(0, old.Machine, "backup", "kit")
 		m := machines.PrepareEtcd(t, f.c, f.n.Machines[3+i])
 		m.WriteFile(t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
@@ -95,7 +95,7 @@ func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	verify := strings.Fields(findAdvice(t, r, `kube verify .* --bump-revision 1000000000 --restored-at \S+`))
 	findAdvice(t, f.run(2, m.Machine, verify...), "no kubeconfig found")
 	f.servesBackup(m)
-	m.Script(t, "! test -e /etc/steward/credentials/ping-url -o -e "+defaultState+"/kit-urls.json")
+	m.Script(t, "! test -e "+pingFile+" -o -e "+defaultState+"/kit-urls.json")
 	f.refuses(m, "holds backups of cluster", "backup", "create")
 	f.refuses(m, "holds backups of cluster", "backup", "kit")
 	for key, want := range map[string]int64{siteLease: 1, "/registry/masterleases/" + m.IP: 0} {

@@ -72,6 +72,9 @@ func TestRecoverSuccessor(t *testing.T) {
 				t.Error("not every lost key is revoked")
 			}
 			d.wantSucceeded(after)
+			for _, m := range fresh {
+				wantShell(t, m.Machine, 0, "/ping", "cat "+pingFile)
+			}
 			if i == 0 {
 				manual.Shows(t, "recover-successor", screen)
 				d.wantCardAsConfig()
@@ -93,6 +96,9 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	f := newFleetWithoutStore(t, masters+1+lost, masters, o)
 	spare := f.n.Machines[masters+1:]
 	f.noLock = s.noLock
+	for _, m := range f.c.Members {
+		m.WriteFile(t, pingFile, "http://127.0.0.1:1/ping\n", 0o600, "")
+	}
 	d = deskOf(f, masters)
 	for _, m := range f.c.Members {
 		if s.tls && !s.noCAKey {

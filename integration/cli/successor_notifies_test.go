@@ -17,11 +17,13 @@ import (
 	"etcd-steward/integration/machines"
 )
 
+const notifyFile, pingFile = "/etc/steward/credentials/notify-urls", "/etc/steward/credentials/ping-url"
+
 // TestSuccessorsNotify replaces all three masters, each on another route, and gets a message from each.
 func TestSuccessorsNotify(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	const secret, notify, ping = "s3cr3t-hook", "/etc/steward/credentials/notify-urls", "/etc/steward/credentials/ping-url"
+	const secret = "s3cr3t-hook"
 	d := newDesk(t, 3, machines.EtcdOptions{})
 	var received sync.Map
 	hook := &httptest.Server{
@@ -44,8 +46,8 @@ func TestSuccessorsNotify(t *testing.T) {
 		})
 	}
 	for i, m := range d.c.Members {
-		m.WriteFile(t, notify, "generic+"+hook.URL+"/"+secret+"\n", 0o600, "")
-		m.WriteFile(t, ping, pingOf(m), 0o600, "")
+		m.WriteFile(t, notifyFile, "generic+"+hook.URL+"/"+secret+"\n", 0o600, "")
+		m.WriteFile(t, pingFile, pingOf(m), 0o600, "")
 		wantShell(t, m.Machine, 0, "unchanged since", "systemctl restart stewardd steward-kit; steward backup kit")
 		if i == 0 {
 			awaitDifference("no notifications from m2, m3; no pings from m2, m3")
@@ -74,7 +76,7 @@ func TestSuccessorsNotify(t *testing.T) {
 		if _, ok := received.Load("/" + secret + " TEST from stewardd on " + m.Name + ": notifications work"); !ok {
 			t.Errorf("no message from %s", m.Name)
 		}
-		if got := m.ReadFile(t, ping); got != pingOf(m) {
+		if got := m.ReadFile(t, pingFile); got != pingOf(m) {
 			t.Errorf("%s pings %q", m.Name, got)
 		}
 		wantShell(t, m.Machine, 1, "^$", "grep -rl "+secret+" "+defaultState+" /var/lib/steward")
@@ -97,7 +99,8 @@ func TestSetupCAKeys(t *testing.T) {
 		placeCAKey(f, m)
 		m.Install(t, s3.CA.File, "/root/ca.pem")
 	}
-	const encrypted, forget = "--new-identity /root/id ", "sed -i /kit:/,/ca_keys/d /etc/steward/steward.yaml; "
+	const encrypted = "--new-identity /root/id "
+	const forget = "sed -i 's,ca_keys: true,paths: [/etc/hosts],' /etc/steward/steward.yaml; "
 	wantChoice := func(m *machines.Member, want string) {
 		t.Helper()
 		wantShell(t, m.Machine, 0, "^ *"+want+"\n?$", "grep ca_keys /etc/steward/steward.yaml || :")
@@ -116,8 +119,8 @@ func TestSetupCAKeys(t *testing.T) {
 		join := "echo " + code + " | " + setup + "--join --code-file -"
 		wantChoice(m1, c.want)
 		if i == 0 { // no kit can bring them back
-			m1.WriteFile(t, "/etc/steward/credentials/notify-urls", "generic+http://127.0.0.1:1/\n", 0o600, "")
-			m1.WriteFile(t, "/etc/steward/credentials/ping-url", "http://127.0.0.1:1/\n", 0o600, "")
+			m1.WriteFile(t, notifyFile, "generic+http://127.0.0.1:1/\n", 0o600, "")
+			m1.WriteFile(t, pingFile, "http://127.0.0.1:1/\n", 0o600, "")
 			m1.Systemctl(t, "restart", "stewardd")
 			lab.Eventually(t, time.Minute, "m1 publishes that", func() error {
 				return exec.Command("grep", "-rq", `"pings": true`, s3.Dir).Run()

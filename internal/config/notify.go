@@ -1,8 +1,8 @@
 package config
 
 import (
-	"strings"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"etcd-steward/internal/rootdir"
@@ -25,7 +25,7 @@ type Ping struct {
 // The credentials with URLs.
 const (
 	NotifyCredential = "notify-urls"
-	// PingCredential is not shared by several clusters: the backups of one would hide the failures of another.
+	// PingCredential is for one cluster only: the backups of one would hide the failures of another.
 	PingCredential = "ping-url"
 )
 

@@ -1,15 +1,15 @@
 package health
 
 import (
-	"slices"
 	"crypto/x509"
+	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
-	"etcd-steward/membership/pki/check"
 	"etcd-steward/internal/upkeep"
+	"etcd-steward/membership/pki/check"
 )
 
 // judgeSettings reports settings that belong to the cluster, and that machines have changed for themselves.
@@ -42,9 +42,9 @@ func (b backupJudge) judgeSettings() {
 // judgeSenders leaves out the masters that publish nothing, of which it cannot tell.
 func (b backupJudge) judgeSenders() {
 	all := slices.Clone(aside.Of(&b.Backup).Senders)
-	// A member's name need not be its host's. So another host counts as removed only if no member is left over.
+	// Members can be named unlike their hosts. So a host counts as removed only if each member has another.
 	hosts, names := hostsOf(all), b.memberNames()
-	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !hasHost(hosts, name) }) {
+	if len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !hasHost(hosts, n) }) {
 		all = slices.DeleteFunc(all, func(s upkeep.Sender) bool { return !b.isMember(s.Host) })
 	}
 	var lacks, have, files []string
@@ -56,17 +56,21 @@ func (b backupJudge) judgeSenders() {
 		{"pings", "ping-url", func(s upkeep.Sender) bool { return s.Pings }},
 	} {
 		silent := hostsOf(slices.DeleteFunc(slices.Clone(all), c.sends))
-		sending := slices.DeleteFunc(hostsOf(all), func(host string) bool { return slices.Contains(silent, host) })
+		sending := slices.DeleteFunc(hostsOf(all), func(h string) bool { return slices.Contains(silent, h) })
 		if len(silent) > 0 && len(sending) > 0 {
 			lacks = append(lacks, "no "+c.what+" from "+strings.Join(silent, ", "))
 			have = append(have, c.what+" come from "+strings.Join(sending, ", "))
-			files = append(files, "/etc/steward/credentials/"+c.file)
+			files = append(files, c.file)
 		}
+	}
+	where := " in /etc/steward/credentials"
+	if b.pods() != nil {
+		where = " in the Secret, and restart stewardd"
 	}
 	if len(files) > 0 {
 		b.add(Warning, "notify-differs", 0, draft{
 			Text: "masters differ: " + strings.Join(lacks, "; "), Evidence: strings.Join(have, "; "),
-			Next: hint.Plain("give each master the same " + strings.Join(files, " and ")),
+			Next: hint.Plain("give each master the same " + strings.Join(files, " and ") + where),
 		})
 	}
 }

@@ -351,11 +351,11 @@ var backupCases = []judgeCase{
 	},
 	{
 		"a silent master", senders(sender{Host: "m1", Notifies: true, Pings: true}, sender{Host: "m2", Pings: true}),
-		[]finding{{Warning, "notify-differs", "", "notifications come from m1", "credentials/notify-urls"}},
+		[]finding{{Warning, "notify-differs", "", "notifications come from m1", "same notify-urls in /etc"}},
 	},
 	{
 		"a master without pings", senders(sender{Host: "node1"}, sender{Host: "node2", Pings: true}),
-		[]finding{{Warning, "notify-differs", "", "pings come from node2", "credentials/ping-url"}},
+		[]finding{{Warning, "notify-differs", "", "pings come from node2", "same ping-url in /etc"}},
 	},
 	{"a rename", renamed(true), []finding{{Warning, "cluster-renamed", "", "s3://b/main", "setup --join"}}},
 	{"a rename after setup", renamed(false), []finding{{Info, "cluster-renamed", "", "s3://b/main", "setup --card"}}},

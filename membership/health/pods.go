@@ -61,8 +61,6 @@ func (j *judge) adviceInPods(k Kind, id uint64) hint.Text {
 		return hint.Plain("put valid certificates into the Secret, and restart the pods one at a time")
 	case "token-expires":
 		return hint.Plain("put a new token into the Secret")
-	case "notify-differs":
-		return hint.Plain("restart stewardd in each pod, so that it reads the URLs in the Secret")
 	case "clock":
 		return hint.Plain("check the time synchronisation of the nodes")
 	case BackupStale, "record-lag", "record-spooled", "retention", "standby-stale", "daemon-none",

@@ -1,17 +1,17 @@
 package daemon
 
 import (
-	"errors"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
-	"etcd-steward/internal/backup/settings"
 )
 
 const (
@@ -41,7 +41,8 @@ func (p *publisher) publishPolicy(loop context.Context, now time.Time) {
 	p.pulse.beat(p.id("store"))
 	ctx, cancel := context.WithTimeout(loop, publishLimit)
 	defer cancel()
-	if err := errors.Join(p.publishSettings(ctx, now), pruning.Publish(ctx, p.repo.Repo, p.cfg, p.host, now)); err != nil {
+	err := errors.Join(p.publishSettings(ctx, now), pruning.Publish(ctx, p.repo.Repo, p.cfg, p.host, now))
+	if err != nil {
 		p.log.Debug("settings not published", "error", err)
 		return
 	}

@@ -1,14 +1,14 @@
 package provision
 
 import (
-	"errors"
 	"context"
+	"errors"
 	"slices"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/backup/trust"
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
 )
 
 // Hosts are the keys of a roster, by what they are for.

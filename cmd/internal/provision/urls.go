@@ -85,7 +85,8 @@ func FindURLs(ctx context.Context, r *repo.Repo, ids []age.Identity, predecessor
 	rank := func(k *kits.Kit) int {
 		return slices.Index([]bool{k.Host == predecessor, !slices.Contains(members, k.Host), true}, true)
 	}
-	slices.SortFunc(found, func(a, b *kits.Kit) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(b.ID, a.ID)) })
+	slices.SortFunc(found,
+		func(a, b *kits.Kit) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(b.ID, a.ID)) })
 	for _, k := range found[:min(len(found), kitsSearched)] {
 		archive, err := all.Open(ctx, k, ids)
 		var content *kit.Kit
@@ -108,7 +109,8 @@ func (m Machine) URLFiles(cfg *config.Config, credentials map[string][]byte) (fi
 	for _, name := range slices.Sorted(maps.Keys(credentials)) {
 		file := path.Join(credentialsDir, name)
 		source, isLoaded := sources[name]
-		if _, err := os.Lstat(m.realPath(file)); !errors.Is(err, fs.ErrNotExist) || isLoaded && source != file {
+		_, err := os.Lstat(m.realPath(file))
+		if !errors.Is(err, fs.ErrNotExist) || isLoaded && source != file {
 			continue
 		}
 		if !isLoaded { // the unit knows only the first cluster's
@@ -141,7 +143,7 @@ func (m Machine) LackingURLs(cfg *config.Config) (l Lacking) {
 // Lacking has the files that a person must fill; "" for one that has URLs.
 type Lacking struct {
 	Notify string `json:"notify,omitempty"`
-	Ping string `json:"ping,omitempty"`
+	Ping   string `json:"ping,omitempty"`
 }
 
 // PrintItem adds the task to a checklist.

@@ -69,7 +69,8 @@ func Read(ctx context.Context, r *repo.Repo) (all []Master, err error) {
 			return nil, fmt.Errorf("read %s: %w", o.Key, err)
 		}
 		var m Master
-		if sealed.Unseal(kind, format, doc, &m) != nil || m.Host != o.ID || m.At.After(o.Modified.Add(object.SkewMax)) {
+		if sealed.Unseal(kind, format, doc, &m) != nil || m.Host != o.ID ||
+			m.At.After(o.Modified.Add(object.SkewMax)) {
 			continue
 		}
 		signed, believed := docs.BelievedBy(ctx, trust.Host, o.Key, doc, o.Modified)

@@ -11,11 +11,11 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/membership/health"
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/upkeep"
+	"etcd-steward/membership/health"
 )
 
 // searched is how many of the newest backups, and of their verifications, are usually read at most.
@@ -60,7 +60,9 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *backup.Listing)
 			return rd.Facts, err
 		}
 	}
-	for _, read := range []func(context.Context) error{rd.readRehearsal, rd.readDaemons, rd.readSenders, rd.readPause} {
+	for _, read := range []func(context.Context) error{
+		rd.readRehearsal, rd.readDaemons, rd.readSenders, rd.readPause,
+	} {
 		if err := read(ctx); err != nil && !isUnusable(err) { // no restore needs these
 			return rd.Facts, err
 		}
@@ -105,7 +107,8 @@ func (r reader) readSenders(ctx context.Context) error {
 	facts := aside.Of(&r.Backup)
 	for _, m := range all {
 		if r.Backup.Read.Sub(m.At) <= settings.Lasts {
-			facts.Senders = append(facts.Senders, upkeep.Sender{Host: m.Host, Notifies: m.Notifies, Pings: m.Pings})
+			facts.Senders = append(facts.Senders,
+				upkeep.Sender{Host: m.Host, Notifies: m.Notifies, Pings: m.Pings})
 		}
 	}
 	return err

@@ -17,13 +17,13 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/move"
-	"etcd-steward/cmd/internal/provision"
 )
 
 // KitOptions choose a node kit, and say what becomes of it. The zero value restores this machine's newest.
@@ -195,7 +195,10 @@ func checkKitAddress(k *kit.Kit) error {
 // ExecuteKit writes the files, and starts the programs of the machine.
 func (n *Node) ExecuteKit(ctx context.Context, out *RestoredKit, content *kit.Kit) (err error) {
 	if out.Dir == "" {
-		if err := errors.Join(n.recordKit(out), provision.KeepURLs(n.StateDir, out.repo, out.urls)); err != nil {
+		if err := n.recordKit(out); err != nil {
+			return err
+		}
+		if err := provision.KeepURLs(n.StateDir, out.repo, out.urls); err != nil {
 			return err
 		}
 		if err := install.HoldEtcds(ctx, setup.NewControl(n.Machine())); err != nil {

@@ -153,7 +153,8 @@ func putKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cl
 		return out, err
 	}
 	m := s.Machine()
-	k, err := kit.Collect(m, kit.Options{Paths: cl.Kit.Paths, CAKeys: cl.Kit.CAKeys, URLs: s.Config.URLSources(m.Root)})
+	k, err := kit.Collect(m,
+		kit.Options{Paths: cl.Kit.Paths, CAKeys: cl.Kit.CAKeys, URLs: s.Config.URLSources(m.Root)})
 	if err != nil {
 		return out, fmt.Errorf("collect the node kit: %w", err)
 	}

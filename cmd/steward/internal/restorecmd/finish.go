@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
@@ -14,7 +15,6 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
-	"etcd-steward/cmd/internal/provision"
 )
 
 // A finishedRestore is a restore plan that is done, on its first master.

@@ -7,11 +7,11 @@ import (
 
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
 )
 
 // applyCard is `steward setup --from-card`. Like a pasted card, it replaces no file.
@@ -44,7 +44,8 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 		err = m.Apply(result.Files)
 	}
 	// After `kubeadm join`, nothing else would tell `steward recover` that this master is new.
-	if here := c.Machine(); err == nil && result.Changed && !result.DryRun && here.Owner == nil && here.HasMember() {
+	isMember := c.Machine().Owner == nil && c.Machine().HasMember()
+	if err == nil && result.Changed && !result.DryRun && isMember {
 		err = local.NoteCard(c)
 	}
 	if err != nil {

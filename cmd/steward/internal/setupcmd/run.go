@@ -16,10 +16,10 @@ import (
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/internal/backup/settings"
 )
 
 // setupRun is one run of `steward setup`.

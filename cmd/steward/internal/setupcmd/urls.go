@@ -12,7 +12,8 @@ import (
 // readMasters finds out what the masters so far have chosen, before a successor's daemon replaces the
 // document of its namesake.
 func (u *setupRun) readMasters(ctx context.Context) (err error) {
-	u.isNewInstallation = !u.options.join && !u.service.Enabled && !u.service.Active && u.before.Trust.RosterKey == ""
+	u.isNewInstallation = !u.options.join && !u.service.Enabled && !u.service.Active &&
+		u.before.Trust.RosterKey == ""
 	if u.repo == nil {
 		return nil
 	}
@@ -33,10 +34,11 @@ func (u *setupRun) lackingURLs() provision.Lacking {
 		return provision.Lacking{}
 	}
 	l := u.machine.LackingURLs(u.Config)
-	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Notifies }) {
+	isKnown := len(u.masters) > 0
+	if isKnown && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Notifies }) {
 		l.Notify = ""
 	}
-	if len(u.masters) > 0 && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Pings }) {
+	if isKnown && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Pings }) {
 		l.Ping = ""
 	}
 	return l

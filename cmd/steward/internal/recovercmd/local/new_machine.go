@@ -8,14 +8,14 @@ import (
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/internal/backup/settings"
 )
 
 // findPackaged returns the directory of an etcd that only a package has installed; nil if there is none.
@@ -81,7 +81,8 @@ func (l *look) findURLs(ctx context.Context) {
 	defer cancel()
 	masters, _ := settings.Read(ctx, l.quiet.Repos[0]) // they decide only about a question
 	u.LacksURLs = true
-	u.KitsHaveURLs = slices.ContainsFunc(masters, func(m settings.Master) bool { return m.Notifies || m.Pings })
+	u.KitsHaveURLs = slices.ContainsFunc(masters,
+		func(m settings.Master) bool { return m.Notifies || m.Pings })
 }
 
 // fetchURLs leaves the URLs of another master's kit for setup.
