@@ -273,7 +273,7 @@ type Health struct {
 type Kit struct {
 	// Further files and directories for the node kit.
 	Paths []string `yaml:"paths"`
-	// Include the private keys of CAs.
+	// Include the private keys of CAs. Setup sets it in a new installation.
 	CAKeys bool `yaml:"ca_keys"`
 }
 
