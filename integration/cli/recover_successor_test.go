@@ -72,6 +72,9 @@ func TestRecoverSuccessor(t *testing.T) {
 				t.Error("not every lost key is revoked")
 			}
 			d.wantSucceeded(after)
+			for _, m := range fresh {
+				wantShell(t, m.Machine, 0, "/ping", "cat "+pingFile)
+			}
 			if i == 0 {
 				manual.Shows(t, "recover-successor", screen)
 				d.wantCardAsConfig()
@@ -93,6 +96,9 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	f := newFleetWithoutStore(t, masters+1+lost, masters, o)
 	spare := f.n.Machines[masters+1:]
 	f.noLock = s.noLock
+	for _, m := range f.c.Members {
+		m.WriteFile(t, pingFile, "http://127.0.0.1:1/ping\n", 0o600, "")
+	}
 	d = deskOf(f, masters)
 	for _, m := range f.c.Members {
 		if s.tls && !s.noCAKey {
@@ -317,15 +323,16 @@ func TestRecoverSuccessorOfKubeadm(t *testing.T) {
 
 	n.Machines[1].PowerCut(t)
 	steps := d.refusedSteps(renamed, d.plain(renamed), &machines.Member{Machine: renamed})
-	for _, m := range []*machines.Machine{m1, renamed} { // kubeadm takes its address from the default route
+	for _, m := range []*machines.Machine{m1, renamed} { // kubeadm wants a default route
 		m.Script(t, "ip route add default dev eth0")
 	}
 	const admin = "export KUBECONFIG=/etc/kubernetes/admin.conf; "
 	m1.Script(t, steps[0]+" --yes; "+admin+steps[1])
 	key := strings.Fields(m1.Script(t, admin+steps[2]))
 	join := m1.Script(t, admin+strings.Replace(steps[3], "KEY", key[len(key)-1], 1))
-	renamed.Script(t, strings.TrimSpace(join)+" --ignore-preflight-errors SystemVerification,NumCPU,ImagePull,"+
+	wantShell(t, m1, 0, "/etc/kubernetes/pki/sa.key", steps[4])
+	renamed.Script(t, strings.TrimSpace(join)+" "+steps[6]+" --ignore-preflight-errors SystemVerification,NumCPU,ImagePull,"+
 		"FileContent--proc-sys-net-ipv4-ip_forward")
-	d.recovers(renamed, steps[5])
+	d.recovers(renamed, steps[8])
 	wantServing(renamed)
 }

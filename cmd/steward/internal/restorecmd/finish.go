@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
@@ -35,6 +36,8 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	}
 	if !f.basis.Clone {
 		defer noteAcceptance(ctx, f.Session)
+	} else if err := provision.ForgetURLs(f.StateDir()); err != nil {
+		return err
 	}
 	reconciled, unverified := f.verifyKubernetes(ctx, f.Machine())
 	if err := f.showChecklist(ctx, st, reconciled); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -41,6 +42,11 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 	}
 	if !result.DryRun {
 		err = m.Apply(result.Files)
+	}
+	// After `kubeadm join`, nothing else would tell `steward recover` that this master is new.
+	isMember := c.Machine().Owner == nil && c.Machine().HasMember()
+	if err == nil && result.Changed && !result.DryRun && isMember {
+		err = local.NoteCard(c)
 	}
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -41,6 +42,9 @@ type setupRun struct {
 	repo       *repo.Repo
 	enrollment provision.Enrollment
 	result     setupResult
+	// masters are those of the roster that have published their settings.
+	masters           []settings.Master
+	isNewInstallation bool
 }
 
 // setupResult is the answer of `steward setup`.
@@ -65,6 +69,8 @@ type setupResult struct {
 	Secondaries []secondaryResult `json:"secondaries,omitempty"`
 	// LeftOut are those that get no backups from it.
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
+	// Lacking has the files of a new master that got no URLs.
+	Lacking provision.Lacking `json:"urls_missing,omitzero"`
 
 	confirmation manifest.Confirmation // of Backup
 
@@ -76,7 +82,8 @@ type setupResult struct {
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askName, u.reachStore,
-		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.chooseCAKeys, u.offerHealing,
+		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.readMasters,
+		u.chooseCAKeys, u.offerHealing,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -106,6 +113,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if u.originOf("trust.key_file") == "default" {
 		files = append(files, u.machine.EarlierKey(u.Config.UserKeyFile())...)
 	}
+	files = append(files, u.inheritedURLs(ctx)...)
 	// The identity comes first: no configuration names a recipient whose identity is not on disk.
 	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
 		return err
@@ -139,7 +147,10 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if term.IsTerminal(u.Stdout) {
 		ending = u.printOnTerminal
 	}
-	return cmp.Or(u.Answer(u.result, ending), u.unprotected, u.result.unprovenSecondary())
+	u.result.Lacking = u.lackingURLs()
+	err = u.Answer(u.result, ending)
+	_ = u.PrintTo(u.Stderr, func(p *term.Page) { u.result.Lacking.PrintItem(p, command.Hostname()) })
+	return cmp.Or(err, u.unprotected, u.result.unprovenSecondary())
 }
 
 // applyChanges writes no file until the store has passed its test.
@@ -177,6 +188,9 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	}
 	if u.identity != nil {
 		u.Note("created the identity %s", u.identity[0].Path)
+	}
+	if err := provision.ForgetURLs(u.StateDir()); err != nil {
+		return err
 	}
 	return provision.Start(ctx)
 }
