@@ -18,7 +18,7 @@ type Notify struct {
 
 // Ping configures a dead man's switch.
 type Ping struct {
-	// A URL to request after each proven backup.
+	// A URL to request every two minutes while all jobs are in order.
 	URLFile string `yaml:"url_file"`
 }
 

@@ -170,6 +170,7 @@ type File struct {
 	Name     string
 	Revision int64
 	Date     time.Time // zero if unknown
+	IsGuess  bool
 }
 
 // Kept is a snapshot that a person keeps beyond the retention.

@@ -155,7 +155,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	// warning at 2 intervals (12 h), critical at 8 (48 h): The newest good backup is old.
 	row(BackupStale, trait.OfBackups, trait.OwnAlert, trait.CriticalAlert),
 	// warning; critical for the newest backup: The store is unreadable, or that backup is archived or lacks
-	// its KMS key.
+	// its KMS key. If the store fails stewardd, the finding says since when nothing has been stored.
 	row("backup-store", trait.OfBackups),
 	// info: No store is configured here.
 	row("backup-not-configured", trait.OfBackups),

@@ -18,7 +18,7 @@ import (
 func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	in := health.Input{Now: now, Standby: c.standby.current()}
 	recorder, failing := c.recorderFacts(), status.FailingJobs(c.outcomes())
-	open, outage := c.shown.openPlan(), c.outage()
+	open, outage := c.shown.openPlan(), c.storeOutage()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	in.Place = c.place

@@ -8,9 +8,9 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// outage returns nil unless the store fails, and nothing is known to have reached it since it began to. A
+// storeOutage returns nil unless the store fails, and nothing is known to have reached it since it began to. A
 // listing can fail while uploads work.
-func (c *clusterState) outage() *health.Outage {
+func (c *clusterState) storeOutage() *health.Outage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.storeErr == nil {

@@ -28,12 +28,14 @@ func (a *archiveReader) read(ctx context.Context, r *repo.Repo, c *repo.Catalog)
 		return a.files
 	}
 	archive, err := lineage.ReadArchive(ctx, r, c)
-	if err != nil {
+	if err != nil || lineage.OrderFiles(ctx, r, archive.Files) != nil {
 		return a.files
 	}
 	*a = archiveReader{entries: entries, at: time.Now()}
 	for _, f := range slices.Backward(archive.Files) {
-		a.files = append(a.files, page.File{Name: f.Name, Revision: int64(f.Entry.Revision), Date: f.Time})
+		a.files = append(a.files, page.File{
+			Name: f.Name, Revision: int64(f.Entry.Revision), Date: f.Time, IsGuess: f.IsGuess(),
+		})
 	}
 	return a.files
 }

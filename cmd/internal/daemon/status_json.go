@@ -33,7 +33,7 @@ func (s *state) document(now time.Time) status.Document {
 		one := status.Cluster{
 			Name: name, NotReady: c.notReady(now), Jobs: append(c.outcomes(), c.failedConnect()...),
 			Store: c.lastHeld().backup.Store, Findings: c.backupFindings(now), Recorder: c.recorderFacts(),
-			ConfiguredStore: c.configuredStore(), Outage: c.outage(),
+			ConfiguredStore: c.configuredStore(), Outage: c.storeOutage(),
 		}
 		if h := c.watched(); h != nil {
 			one.View = h.document()
