@@ -4,23 +4,19 @@ package settings
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
 
 const (
-	prefix   = object.CoordinationPrefix + "settings/"
-	kind     = "settings"
-	format   = 1
-	maxHosts = 32
-	maxDoc   = 4 << 10
+	prefix = object.CoordinationPrefix + "settings/"
+	kind   = "settings"
+	format = 1
 
 	// Lasts is three times the interval at which a daemon repeats its document. An older one is of a host
 	// that was removed, or that has returned to an earlier release.
@@ -37,48 +33,21 @@ type Master struct {
 	CAKeys *bool `json:"ca_keys,omitempty"`
 }
 
-func key(host string) string { return prefix + host + ".json" }
-
-func parseKey(name string) (string, error) {
-	return object.ParseDocumentKey(name, prefix,
-		func(host string) (string, error) { return host, trust.ValidateHost(host) }, key)
-}
+// Origin implements Published.
+func (m Master) Origin() (host string, at time.Time) { return m.Host, m.At }
 
 // Publish replaces the document of a master.
 func Publish(ctx context.Context, r *repo.Repo, m Master) error {
-	doc, err := r.Documents().Seal(key(m.Host), kind, format, m)
+	doc, err := r.Documents().Seal(Key(prefix, m.Host), kind, format, m)
 	if err == nil {
-		_, err = r.Documents().Write(ctx, key(m.Host), doc, store.PutOptions{})
+		_, err = r.Documents().Write(ctx, Key(prefix, m.Host), doc, store.PutOptions{})
 	}
 	return err
 }
 
 // Read returns the valid documents of trusted hosts, the most recently stored first.
-func Read(ctx context.Context, r *repo.Repo) (all []Master, err error) {
-	docs := r.Documents()
-	listed, err := sealed.List(ctx, docs, prefix, parseKey)
-	if err != nil {
-		return nil, err
-	}
-	type named = sealed.Named[string]
-	listed = slices.DeleteFunc(listed, func(o named) bool { return o.Size > maxDoc })
-	slices.SortStableFunc(listed, func(a, b named) int { return b.Modified.Compare(a.Modified) })
-	for _, o := range listed[:min(len(listed), maxHosts)] {
-		doc, err := docs.Read(ctx, o.Key)
-		if err != nil && !sealed.Unusable(err) {
-			return nil, fmt.Errorf("read %s: %w", o.Key, err)
-		}
-		var m Master
-		if sealed.Unseal(kind, format, doc, &m) != nil || m.Host != o.ID ||
-			m.At.After(o.Modified.Add(object.SkewMax)) {
-			continue
-		}
-		signed, believed := docs.BelievedBy(ctx, trust.Host, o.Key, doc, o.Modified)
-		if believed && docs.SpeaksFor(signed, m.Host) {
-			all = append(all, m)
-		}
-	}
-	return all, nil
+func Read(ctx context.Context, r *repo.Repo) ([]Master, error) {
+	return ReadPublished[Master](ctx, r, prefix, kind, format)
 }
 
 // OfRoster returns the documents that the hosts of a roster have signed, in its order. It passes over hosts

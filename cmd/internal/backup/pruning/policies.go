@@ -10,9 +10,9 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/config"
 )
 
@@ -20,8 +20,6 @@ const (
 	policiesPrefix = object.CoordinationPrefix + "retention/policies/"
 	policyKind     = "policy"
 	policyFormat   = 1
-	maxPolicies    = 32
-	maxPolicyDoc   = 4 << 10
 
 	// PublishEvery is how often a daemon repeats its policy.
 	PublishEvery = time.Hour
@@ -56,12 +54,10 @@ func (p HostPolicy) Policy() retention.Policy { return retention.Policy(p.Rules)
 // String includes the time zone, which decides what the newest backup of a day is.
 func (p HostPolicy) String() string { return fmt.Sprintf("%s (%s)", p.Policy(), p.Timezone) }
 
-func policyKey(host string) string { return policiesPrefix + host + ".json" }
+// Origin implements settings.Published.
+func (p HostPolicy) Origin() (host string, at time.Time) { return p.Host, p.At }
 
-func parsePolicyKey(key string) (string, error) {
-	return object.ParseDocumentKey(key, policiesPrefix,
-		func(host string) (string, error) { return host, trust.ValidateHost(host) }, policyKey)
-}
+func policyKey(host string) string { return settings.Key(policiesPrefix, host) }
 
 // Publish replaces the policy of a host's daemon.
 func Publish(ctx context.Context, r *repo.Repo, cl *config.Cluster, host string, now time.Time) error {
@@ -79,32 +75,12 @@ func Publish(ctx context.Context, r *repo.Repo, cl *config.Cluster, host string,
 }
 
 // readPolicies returns the valid policies of trusted hosts, the most recently stored first.
-func readPolicies(ctx context.Context, r *repo.Repo) (all []HostPolicy, err error) {
-	docs := r.Documents()
-	listed, err := sealed.List(ctx, docs, policiesPrefix, parsePolicyKey)
-	if err != nil {
-		return nil, err
-	}
-	type named = sealed.Named[string]
-	listed = slices.DeleteFunc(listed, func(o named) bool { return o.Size > maxPolicyDoc })
-	slices.SortStableFunc(listed, func(a, b named) int { return b.Modified.Compare(a.Modified) })
-	for _, o := range listed[:min(len(listed), maxPolicies)] {
-		doc, err := docs.Read(ctx, o.Key)
-		if err != nil && !sealed.Unusable(err) {
-			return nil, fmt.Errorf("read %s: %w", o.Key, err)
-		}
-		var p HostPolicy
-		if sealed.Unseal(policyKind, policyFormat, doc, &p) != nil || p.Host != o.ID {
-			continue
-		}
-		_, err = time.LoadLocation(p.Timezone)
-		isValid := err == nil && p.Policy().Validate() == nil && !p.At.After(o.Modified.Add(object.SkewMax))
-		signed, believed := docs.BelievedBy(ctx, trust.Host, o.Key, doc, o.Modified)
-		if isValid && believed && r.Trust().Obeys(signed) && docs.SpeaksFor(signed, p.Host) {
-			all = append(all, p)
-		}
-	}
-	return all, nil
+func readPolicies(ctx context.Context, r *repo.Repo) ([]HostPolicy, error) {
+	all, err := settings.ReadPublished[HostPolicy](ctx, r, policiesPrefix, policyKind, policyFormat)
+	return slices.DeleteFunc(all, func(p HostPolicy) bool {
+		_, err := time.LoadLocation(p.Timezone)
+		return err != nil || p.Policy().Validate() != nil
+	}), err
 }
 
 // Policies describes each policy that daemons prune by, with its hosts. It omits hosts that publish none.

@@ -1,0 +1,61 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/trust"
+)
+
+// Limits of the documents of one kind.
+const (
+	maxHosts = 32
+	maxDoc   = 4 << 10
+)
+
+// Published is a document that each daemon stores about itself, and repeats.
+type Published interface {
+	Origin() (host string, at time.Time)
+}
+
+// Key returns that of a host's document.
+func Key(prefix, host string) string { return prefix + host + ".json" }
+
+// ReadPublished returns the valid documents of trusted hosts, the most recently stored first.
+func ReadPublished[T Published](ctx context.Context, r *repo.Repo, prefix, kind string, format int,
+) (all []T, err error) {
+	docs := r.Documents()
+	listed, err := sealed.List(ctx, docs, prefix, func(key string) (string, error) {
+		return object.ParseDocumentKey(key, prefix,
+			func(host string) (string, error) { return host, trust.ValidateHost(host) },
+			func(host string) string { return Key(prefix, host) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	type named = sealed.Named[string]
+	listed = slices.DeleteFunc(listed, func(o named) bool { return o.Size > maxDoc })
+	slices.SortStableFunc(listed, func(a, b named) int { return b.Modified.Compare(a.Modified) })
+	for _, o := range listed[:min(len(listed), maxHosts)] {
+		doc, err := docs.Read(ctx, o.Key)
+		if err != nil && !sealed.Unusable(err) {
+			return nil, fmt.Errorf("read %s: %w", o.Key, err)
+		}
+		var one T
+		err = sealed.Unseal(kind, format, doc, &one)
+		host, at := one.Origin()
+		if err != nil || host != o.ID || at.After(o.Modified.Add(object.SkewMax)) {
+			continue
+		}
+		signed, believed := docs.BelievedBy(ctx, trust.Host, o.Key, doc, o.Modified)
+		if believed && r.Trust().Obeys(signed) && docs.SpeaksFor(signed, host) {
+			all = append(all, one)
+		}
+	}
+	return all, nil
+}
