@@ -168,10 +168,10 @@ func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *
 	if _, err := d.leases.finish(ctx, s); err != nil { // the directory is complete, and must be reported
 		res.Warn("not checked whether locks have changed their holder: " + err.Error())
 	}
-	return d.answer(ctx, s, res)
+	return d.answer(s, res)
 }
 
-func (d *dataDirOptions) answer(ctx context.Context, s *command.Session, res restore.Result) error {
+func (d *dataDirOptions) answer(s *command.Session, res restore.Result) error {
 	if d.leases.warning != "" && d.leases.ended.IsZero() {
 		res.Warn(d.leases.warning) // the plan lacks it if the comparison was postponed
 		res.Notes = append(res.Notes, "before a restore with --end-leases, move this directory away")

@@ -45,6 +45,7 @@ func (src *Source) awaitSpool(ctx context.Context, r *repo.Repo, waited map[obje
 			reached, progressed = at.Top, time.Now()
 		}
 		daemon := status.Ask(ctx, s.Config.Listen).Cluster(r.Cluster())
+		isUploading := daemon != nil && daemon.Recorder != nil && !src.FirstDown
 		var err error
 		switch {
 		case src.spooledFor(r)[at.Timeline] <= at.Top: // they are stored by now: list once more
@@ -52,7 +53,7 @@ func (src *Source) awaitSpool(ctx context.Context, r *repo.Repo, waited map[obje
 		case s.Flags.DryRun:
 			s.Alert("%s", cause)
 			return nil
-		case daemon != nil && daemon.Recorder != nil && !src.FirstDown && time.Since(progressed) < markPatience:
+		case isUploading && time.Since(progressed) < markPatience:
 			s.Caution("waiting for stewardd to store the changes in its spool")
 			err = wait.Sleep(ctx, markPoll)
 		default:
