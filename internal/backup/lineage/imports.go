@@ -57,6 +57,8 @@ type Import struct {
 	Member string
 	// OfSurvivor is set if a restore has made the file of a member that was left of the cluster.
 	OfSurvivor bool
+
+	isCopied bool
 }
 
 // IsSupplied reports whether a person has supplied the file. steward itself has made the others.
@@ -150,8 +152,23 @@ func (h *History) Imports() (all []Import) {
 		}
 		all[i].OfSurvivor = file.Rank == SetAside && file.Member == "" && slices.ContainsFunc(h.lines, isOfCluster)
 	}
+	markCopies(all)
 	slices.SortFunc(all, func(a, b Import) int { return cmp.Compare(a.ID, b.ID) })
 	return all
+}
+
+// copiedWithin is a distance between the times of two files that no schedule explains.
+const copiedWithin = time.Minute
+
+// markCopies finds the files that have got their times from one copy, and changes the order.
+func markCopies(all []Import) {
+	slices.SortFunc(all, func(a, b Import) int { return a.FileTime.Compare(b.FileTime) })
+	for i := 1; i < len(all); i++ {
+		a, b := &all[i-1], &all[i]
+		if !a.FileTime.IsZero() && a.Revision != b.Revision && b.FileTime.Sub(a.FileTime) < copiedWithin {
+			a.isCopied, b.isCopied = true, true
+		}
+	}
 }
 
 // ImportOf returns the imported file that a backup is.
@@ -165,11 +182,12 @@ func (h *History) ImportOf(id object.SnapshotID) (file Import, found bool) {
 }
 
 // IsUndated reports whether the time of its import is no date for a file of `--from-file`: it is older than
-// the backups or of another cluster, or it claims to be over a day old. Any other is a job's new snapshot.
+// the backups or of another cluster, it claims to be over a day old, or it was copied with others. Any other
+// is a job's new snapshot.
 func (h *History) IsUndated(f Import) bool {
 	isOld := !f.FileTime.IsZero() && f.ID.Time().Sub(f.FileTime) > 24*time.Hour
 	isAside := f.Rank == SetAside && !f.Contradicts || f.Rank == "" && h.Aside(f.Timeline)
-	return f.IsSupplied() && (isOld || isAside)
+	return f.IsSupplied() && (isOld || isAside || f.isCopied)
 }
 
 // DataTime returns when a backup was stored, or the earlier date of the file that it was imported from.
