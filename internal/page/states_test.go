@@ -76,7 +76,9 @@ func healthy() Cluster {
 	}
 	for i := range 40 {
 		age := time.Duration(121+i) * day
-		b.Files = append(b.Files, File{before(age).Format("etcd-2006-01-02.db"), revisionAt(age), before(age)})
+		b.Files = append(b.Files, File{
+			Name: before(age).Format("etcd-2006-01-02.db"), Revision: revisionAt(age), Date: before(age),
+		})
 	}
 	next := Schedule{Takes: true, Next: now.Add(5 * time.Hour)}
 	return Cluster{Name: "production", Backups: b, Survey: s, Runs: runs, Schedule: next, Certificates: []Certificate{

@@ -8,8 +8,8 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// storeOutage returns nil unless the store fails, and nothing is known to have reached it since it began to. A
-// listing can fail while uploads work.
+// storeOutage returns nil unless the store fails, and nothing is known to have reached it since it began to.
+// A listing can fail while uploads work.
 func (c *clusterState) storeOutage() *health.Outage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
