@@ -172,7 +172,8 @@ func hostile() Model {
 	b := c.Backups
 	b.Store, b.Gaps[0].Reason, b.Snapshots[0].ID = evil, evil, evil
 	b.Kept = slices.Repeat([]Kept{{evil, evil + strings.Repeat("W", 1<<20), now.AddDate(7000, 0, 0)}}, 1000)
-	b.Files = slices.Repeat([]File{{evil + strings.Repeat("W", 1<<20), -1, now.AddDate(7000, 0, 0)}, {}}, 1000)
+	hostile := File{Name: evil + strings.Repeat("W", 1<<20), Revision: -1, Date: now.AddDate(7000, 0, 0)}
+	b.Files = slices.Repeat([]File{hostile, {}}, 1000)
 	b.Snapshots[1].At = now.AddDate(7000, 0, 0)
 	b.Snapshots[2].At, b.Newest.Revision = time.Time{}, math.MaxInt64
 	b.Drills[0] = Check{Kind: "drill", Host: evil, Problem: evil, Seconds: math.Inf(1)}
