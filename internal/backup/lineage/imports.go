@@ -165,7 +165,8 @@ func markCopies(all []Import) {
 	slices.SortFunc(all, func(a, b Import) int { return a.FileTime.Compare(b.FileTime) })
 	for i := 1; i < len(all); i++ {
 		a, b := &all[i-1], &all[i]
-		if !a.FileTime.IsZero() && a.Revision != b.Revision && b.FileTime.Sub(a.FileTime) < copiedWithin {
+		isNear := !a.FileTime.IsZero() && b.FileTime.Sub(a.FileTime) < copiedWithin
+		if isNear && a.Revision != b.Revision && b.FileTime.Before(a.ID.Time()) { // a job imports each at once
 			a.isCopied, b.isCopied = true, true
 		}
 	}
