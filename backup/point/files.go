@@ -73,6 +73,10 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 		at = time.Now()
 	}
 	near := filesAround(files, backups, at)
+	hasEarlier := slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.Time().Before(at) })
+	if hasEarlier { // a guess is no reason to prefer a file to them
+		near = slices.DeleteFunc(near, func(f lineage.Import) bool { return f.IsGuess })
+	}
 	if len(near) == 0 {
 		return refusal
 	}
@@ -80,7 +84,7 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 	for _, f := range near {
 		found.Files = append(found.Files, archived.NearFile{ID: f.ID, Time: f.FileTime, IsGuess: f.IsGuess})
 	}
-	if slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.Time().Before(at) }) {
+	if hasEarlier {
 		found.Otherwise = fail.AdviceOf(refusal)
 	}
 	return fail.Hint(found, found.Advice(func(id object.SnapshotID) hint.Text {

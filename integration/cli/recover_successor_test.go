@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/integration/manual"
@@ -221,9 +222,11 @@ func TestRecoverSuccessorByScript(t *testing.T) {
 		wantShell(t, m.Machine, 0, "of-a-newcomer", "etcdctl get trial; ! test -e /etc/steward/steward.yaml")
 		command += " " + flag
 	}
+	m.WriteFile(t, "/root/ca.pem", string(forge.Must(os.ReadFile(d.c.CA.File))), 0o600, "")
 	for range 2 {
-		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command)
+		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command+" --cacert /root/ca.pem")
 	}
+	wantShell(t, m.Machine, 0, "/root/ca.pem", "ls -lR /etc/steward; cat /etc/systemd/system/stewardd.service.d/*")
 	m.Script(t, "grep -rq of-a-newcomer "+machines.DebianDataDir+".bak-*")
 	wantShell(t, m.Machine, 0, "username: root", "cat /etc/steward/steward.yaml")
 	m.Script(t, "sed -i 's|^store: .*|&-other|' "+cardFile)

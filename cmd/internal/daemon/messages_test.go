@@ -158,6 +158,24 @@ func TestSeverityOfMessages(t *testing.T) {
 	s.expect("CRITICAL job-failing/snapshot > journalctl -u stewardd") // in place of backup-none
 }
 
+// TestUnstoredChangesPage checks that a store that fails does not hide that changes are not recorded, and
+// that a waiting daemon names the last time at which it saw another one at work.
+func TestUnstoredChangesPage(t *testing.T) {
+	s := newSpeaker(t)
+	read := time.Now().Add(-10 * time.Minute)
+	s.hold(func(b *health.Backup) { b.Newest = read.Add(-time.Minute) })
+	s.changes = newChangesState()
+	s.changes.configure(200*time.Second, 0)
+	s.changes.setMark(marks.Recorded{Time: read.Add(-50 * time.Second)})
+	s.changes.markRead = read
+	s.storeFailed(errors.New("403"))
+	s.expect("CRITICAL backup-old/ after 1h0m0s > steward health", "WARNING backup-store/ > steward backup list",
+		"CRITICAL record-lag/ > on the masters: journalctl -u stewardd")
+	if o := s.storeOutage(); o == nil || !o.Since.Equal(read) {
+		t.Errorf("got %+v, want the time %v", o, read)
+	}
+}
+
 func TestLostMemberIsAnnounced(t *testing.T) {
 	s := newSpeaker(t)
 	s.survey(2)

@@ -33,12 +33,16 @@ func (c *clusterState) storeOutage() *health.Outage {
 	return o
 }
 
-// lastStored returns when this recorder, or the one whose mark it has read, last stored something.
+// lastStored returns when this recorder, or the one whose mark it has read, last stored something. A
+// mark is written only once a minute, so a recent one stands for the moment at which it was read.
 func (c *changesState) lastStored() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mark != nil && c.mark.Time.After(c.uploaded) && !c.mark.Time.After(wallNow().Add(maxSkew)) {
-		return c.mark.Time
+	switch {
+	case c.mark == nil || !c.mark.Time.After(c.uploaded) || c.mark.Time.After(wallNow().Add(maxSkew)):
+		return c.uploaded
+	case c.markRead.Sub(c.mark.Time) < c.limit && c.markRead.Sub(c.uploaded) > c.limit:
+		return c.markRead
 	}
-	return c.uploaded
+	return c.mark.Time
 }

@@ -89,7 +89,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 			continue
 		case trait.Has(f.Kind, trait.PerHost):
 			p.Subject = host
-		case !read && f.Kind != "backup-store": // one cause, one message
+		case !read && f.Kind != "backup-store" && f.Kind != "record-lag": // the cause, and what it costs
 			continue
 		case endsWithSnapshot(f.Kind) && (running || failure != nil):
 			continue // the snapshot that ends it is under way, or its failure is announced

@@ -152,6 +152,16 @@ func TestOneMessageForThreeMasters(t *testing.T) {
 	}
 }
 
+func TestPlanIsAnnouncedAtOnce(t *testing.T) {
+	c := newMasters(t)
+	c.see(Problem{Kind: PlanRunning, Subject: "restore-1"})
+	c.pass(1)
+	c.expect(chat, "INFO etcd main: plan-running")
+	c.see()
+	c.pass(10)
+	c.expect(chat)
+}
+
 func TestFlapping(t *testing.T) {
 	c := newMasters(t)
 	c.see(noSpace) // too short

@@ -27,7 +27,7 @@ type Problem struct {
 	Continues string `json:"-"`
 }
 
-// PlanRunning is the one kind that needs no action. It is announced, but its end is not.
+// PlanRunning is the one kind that needs no action. It is announced at once, and its end is not.
 const PlanRunning = "plan-running"
 
 func (p Problem) identifier() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
@@ -93,7 +93,7 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 		}
 		t.Ended, t.counted = time.Time{}, now
 		isOld := now.Sub(t.first).Abs() >= after && now.Sub(t.Since).Abs() >= p.After
-		if t.Phase == gone || isOld {
+		if t.Phase == gone || isOld || p.Kind == PlanRunning {
 			t.Phase = firm
 		}
 	}

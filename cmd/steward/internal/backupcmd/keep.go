@@ -164,7 +164,7 @@ func release(ctx context.Context, s *command.Session) error {
 	}{id, released || isGuess}, func(p *term.Page) {
 		switch {
 		case isGuess:
-			p.Line("released %s in %s; a prune may now remove this imported file", id, r.Store())
+			p.Line("released %s in %s; a prune removes this file once its import is 30 days old", id, r.Store())
 		case released:
 			p.Line("released %s in %s; the retention applies to it again", id, r.Store())
 		default:
@@ -178,6 +178,10 @@ func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id obje
 	guessed, err := lineage.Guessed(ctx, r)
 	if err != nil || !slices.Contains(guessed, id) {
 		return false, err
+	}
+	if r.Trust().IsOutsider() && s.Config.FromCard() {
+		return false, fail.Refused(errors.New("the machines that prune would ignore a release by this one"),
+			hint.F("on a master or the janitor: %s", hint.F("{steward backup release %s}", id).Elsewhere()))
 	}
 	if r.Trust().IsOutsider() { // a janitor can be one, so this is no refusal
 		s.Alert("other machines do not trust this one, so only its own prune removes the file")

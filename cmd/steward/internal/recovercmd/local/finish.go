@@ -166,7 +166,8 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 }
 
 func (j *job) setUpDaemon(ctx context.Context) (out Outcome, err error) {
-	login := j.Call.Repeat(&j.Call.Flags.User, &j.Call.Flags.PasswordFile)
+	f := j.Call.Flags
+	login := j.Call.Repeat(&f.User, &f.PasswordFile, &f.CACert, &f.Cert, &f.Key)
 	words := slices.Concat([]string{"--yes"}, j.Call.StoreArgs(), login)
 	if j.Task == NewCode {
 		words = append(words, "--new-code")
