@@ -136,7 +136,7 @@ func (d *stewardd) awaitStream(within time.Duration) {
 	lab.Eventually(d.t, within, "a snapshot is streamed", func() error {
 		open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", d.PID()))
 		for _, fd := range open {
-			if file, _ := os.Readlink(fd); strings.HasPrefix(file, d.spool+"/.steward-unnamed-") {
+			if file, _ := os.Readlink(fd); strings.HasPrefix(file, d.spool+"/main/.steward-unnamed-") {
 				return nil
 			}
 		}

@@ -166,7 +166,8 @@ func markCopies(all []Import) {
 	for i := 1; i < len(all); i++ {
 		a, b := &all[i-1], &all[i]
 		isNear := !a.FileTime.IsZero() && b.FileTime.Sub(a.FileTime) < copiedWithin
-		if isNear && a.Revision != b.Revision && b.FileTime.Before(a.ID.Time()) { // a job imports each at once
+		// A job imports each file before it makes the next.
+		if isNear && a.Revision != b.Revision && b.FileTime.Before(a.ID.Time()) {
 			a.isCopied, b.isCopied = true, true
 		}
 	}
