@@ -222,11 +222,14 @@ func TestRecoverSuccessorByScript(t *testing.T) {
 		wantShell(t, m.Machine, 0, "of-a-newcomer", "etcdctl get trial; ! test -e /etc/steward/steward.yaml")
 		command += " " + flag
 	}
-	m.WriteFile(t, "/root/ca.pem", string(forge.Must(os.ReadFile(d.c.CA.File))), 0o600, "")
-	for range 2 {
-		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command+" --cacert /root/ca.pem")
+	for flag, file := range map[string]string{"cacert": d.c.CA.File, "cert": d.c.Pair.Cert, "key": d.c.Pair.Key} {
+		m.WriteFile(t, "/root/own-"+flag, string(forge.Must(os.ReadFile(file))), 0o600, "")
+		command += fmt.Sprintf(" --%s /root/own-%[1]s", flag)
 	}
-	wantShell(t, m.Machine, 0, "/root/ca.pem", "ls -lR /etc/steward; cat /etc/systemd/system/stewardd.service.d/*")
+	for range 2 {
+		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command)
+	}
+	wantShell(t, m.Machine, 0, "/root/own-cacert", "ls -lR /etc/steward; cat /etc/systemd/system/stewardd.service.d/*")
 	m.Script(t, "grep -rq of-a-newcomer "+machines.DebianDataDir+".bak-*")
 	wantShell(t, m.Machine, 0, "username: root", "cat /etc/steward/steward.yaml")
 	m.Script(t, "sed -i 's|^store: .*|&-other|' "+cardFile)

@@ -29,12 +29,16 @@ func TestDatesBesidePrevious(t *testing.T) {
 	check(t, os.Mkdir(s.dir+"/store", 0o700))
 	check(t, os.Mkdir(s.dir+"/cron", 0o700))
 	on := func(m time.Month, d int) time.Time { return time.Date(2025, m, d, 6, 25, 1, 0, time.Local) }
-	for name, modified := range map[string]time.Time{
-		"etcd-28-07-2025_06-25-01.db":  on(12, 30),
-		"etcd-05-08-2025_06-25-01.db":  on(12, 30), // the file before settles the date
-		"other-03-04-2025_06-25-01.db": on(9, 15),  // ambiguous
-		"plain-28-02-2025.db":          on(10, 20), // not misread, since 0.5.0 has not read the name
+	for _, file := range []struct {
+		name     string
+		modified time.Time
+	}{
+		{"plain-28-02-2025.db", on(10, 20)}, // 0.5.0 has not read the name, and has stored a guess
+		{"etcd-28-07-2025_06-25-01.db", on(12, 30)},
+		{"etcd-05-08-2025_06-25-01.db", on(12, 30)}, // the file before settles the date
+		{"other-03-04-2025_06-25-01.db", on(9, 15)}, // ambiguous
 	} {
+		name, modified := file.name, file.modified
 		_, err := etcd.Client(t).Put(t.Context(), "file", name)
 		check(t, err)
 		path := s.dir + "/cron/" + name
@@ -43,7 +47,7 @@ func TestDatesBesidePrevious(t *testing.T) {
 	}
 	const (
 		importAll = "backup create --from-dir cron"
-		corrected = `(?s)2025-10-\d\d .*plain.*2025-09-\d\d .*other.*2025-08-0\d .*etcd-05.*2025-07-\d\d .*etcd-28`
+		corrected = `(?s)2025-09-\d\d .*other.*2025-08-0\d .*etcd-05.*2025-07-\d\d .*etcd-28.*2025-02-2\d .*plain`
 	)
 	previous.runSteward(t, importAll)
 	misread := time.Date(2025, 6, 25, 0, 0, 0, 0, time.Local)
