@@ -137,3 +137,16 @@ func TestPruneKeepsWhatAnyKeeps(t *testing.T) {
 		})
 	}
 }
+
+// TestTypedRuleAndZone checks that a typed rule overrides the other machines, and that all use one zone.
+func TestTypedRuleAndZone(t *testing.T) {
+	m2 := newMachine(t, "").another("m2")
+	m2.another("m1").publish("m1", "retention: {daily: 90, weekly: 9}, snapshot: {timezone: Asia/Tokyo}", 0)
+	m2.another("m3").publish("m3", "snapshot: {timezone: America/Lima}", 0)
+	o := m2.optionsIn(0)
+	o.Host, o.Policy.Daily = "m2", 2
+	m2.must(share(t.Context(), &o, []Rule{"daily"}))
+	if o.Policy.Daily != 2 || o.Policy.Weekly != 9 || o.Location.String() != "Asia/Tokyo" {
+		t.Errorf("got %s in %s", o.Policy, o.Location)
+	}
+}

@@ -82,7 +82,7 @@ func (src *Source) ask(ctx context.Context, cause string, answers []answer, othe
 			errors.New("a break in history needs a decision; nothing was changed"),
 			hint.F("type one of these; %s", otherwise)), commands)
 	}
-	n, err := src.pick(ctx, "Use which history?", 1, len(answers))
+	n, err := src.session.Pick(ctx, "Use which history?", 1, len(answers))
 	if err != nil {
 		return "", err
 	}
@@ -104,17 +104,12 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 	}
 	s.Note("%v.", undated)
 	s.Note("To see the changes between them: %s", undated.Changes())
-	n, err := src.pick(ctx, "Restore which revision?", int(undated.Before), int(undated.After))
+	n, err := src.session.Pick(ctx, "Restore which revision?", int(undated.Before), int(undated.After))
 	if err == nil {
 		p := &src.Point
 		p.Timeline, p.Revision, p.Time = undated.Timeline, object.Revision(n), time.Time{}
 	}
 	return err
-}
-
-// pick returns the number within a range that a person types.
-func (src *Source) pick(ctx context.Context, question string, first, last int) (int, error) {
-	return src.session.Pick(ctx, question, first, last)
 }
 
 // commandFor returns the command as it was typed, with the flags that give an answer.

@@ -33,7 +33,7 @@ func (src *Source) chooseDespiteRevocation(ctx context.Context, r *repo.Repo) er
 		for i, c := range choices {
 			s.Note("  %d) %s: %s", i+1, c.Label, c.State)
 		}
-		n, err := src.pick(ctx, "Restore which point?", 1, len(choices))
+		n, err := s.Pick(ctx, "Restore which point?", 1, len(choices))
 		if err != nil {
 			return err
 		}
