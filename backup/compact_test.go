@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -264,7 +264,7 @@ func TestCompactFails(t *testing.T) {
 		{"a segment lies", func(t *testing.T, _ *CompactOptions, segs []object.Segment) {
 			seg := w.witnessed(t, segs)
 			w.replace(t, seg.Key, func(b []byte) []byte { return w.lying(t, seg, b) })
-		}, fail.Wanting, rebuild.ErrNotProven},
+		}, fail.Wanting, damage.ErrNotProven},
 		{"the data cannot be put", func(t *testing.T, o *CompactOptions, _ []object.Segment) {
 			o.Repo = reopened(t, failing{
 				Store: w.st, suffix: ".age",

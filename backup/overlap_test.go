@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -213,7 +213,7 @@ func TestContradictingSegment(t *testing.T) {
 	r.age(t, a.Key, time.Hour)
 	b := r.segment(t, overlapLine, overlapLine, base+4, base+9, "w", base+9)
 	for way, got := range r.everyWay(t, base+9) { // no other segment has the last ones
-		if !errors.Is(got.err, rebuild.ErrContradiction) || fail.ExitCode(got.err) != fail.Wanting ||
+		if !errors.Is(got.err, damage.ErrContradiction) || fail.ExitCode(got.err) != fail.Wanting ||
 			!strings.Contains(fail.HintOf(got.err), "--without-segment "+b.Key) {
 			t.Errorf("%s: exit code %d, %v, hint %q", way, fail.ExitCode(got.err), got.err,
 				fail.HintOf(got.err))

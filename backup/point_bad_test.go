@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
@@ -225,7 +225,7 @@ func TestSegmentLies(t *testing.T) {
 		"other content": {func(t *testing.T, r *rig) {
 			r.segment(t, line, line, base+1, base+3, "v", base+3)
 			r.segment(t, line, line, base+3, base+5, "w", base+5)
-		}, rebuild.ErrContradiction},
+		}, damage.ErrContradiction},
 		"a flipped bit": {func(t *testing.T, r *rig) {
 			path := r.file(r.segment(t, line, line, base+1, base+5, "v", base+5).Key)
 			b, err := os.ReadFile(path)

@@ -11,8 +11,8 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
@@ -67,7 +67,7 @@ func TestRollbackPastBackup(t *testing.T) {
 	for _, other := range []object.Revision{4, 5} {
 		l, first, second := forkedLog(t, other, 3)
 		for reader, err := range l.readEveryWay(t, point.Point{}) {
-			if !errors.Is(err, rebuild.ErrContradiction) || fail.ExitCode(err) != fail.Wanting ||
+			if !errors.Is(err, damage.ErrContradiction) || fail.ExitCode(err) != fail.Wanting ||
 				!strings.Contains(fail.HintOf(err), fmt.Sprintf("--id %s --to-revision 7", first.ID)) {
 				t.Errorf("%s: %v; hint: %s", reader, err, fail.HintOf(err))
 			}

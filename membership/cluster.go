@@ -63,7 +63,7 @@ func Read(v *probe.View) (*Cluster, error) {
 			hint.F("{steward member list}"))
 	}
 	c := &Cluster{
-		ID: ID(agreed.ClusterID), Leader: ID(agreed.Leader), term: agreed.Term, model: v.Cluster(),
+		ID: ID(agreed.ClusterID), Leader: ID(agreed.Leader), term: agreed.Term, model: modelOf(v),
 		Dissent: slices.DeleteFunc(agreed.Dissent,
 			func(d probe.Dissent) bool { return d.About == "cluster" }),
 	}
@@ -195,4 +195,20 @@ func list(members []Member) string {
 		all = append(all, m.String())
 	}
 	return strings.Join(all, ", ")
+}
+
+// modelOf returns a view's agreed cluster for the simulation of changes. The rules are those of the oldest
+// server that answers.
+func modelOf(v *probe.View) (c quorum.Cluster) {
+	agreed := v.Agreed()
+	var versions []string
+	for _, m := range agreed.Members {
+		c.Members = append(c.Members,
+			quorum.Member{ID: m.ID, Name: m.Name, Learner: m.Learner, Up: v.IsUp(agreed, m.ID)})
+		if a := v.ByID(m.ID); a != nil {
+			versions = append(versions, a.Version)
+		}
+	}
+	c.Rules = quorum.RulesOf(versions...)
+	return c
 }

@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/sealed"
@@ -18,6 +17,17 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+)
+
+var (
+	// ErrMissingRevisions is returned if a snapshot and its segments do not reach the target without a hole.
+	ErrMissingRevisions = errors.New("revisions are missing")
+	// ErrContradiction is returned if a segment and the snapshot, or two segments, hold different changes for
+	// the same revision, if an event does not follow from the state before it, or if a segment is of another
+	// timeline.
+	ErrContradiction = errors.New("the change log contradicts itself")
+	// ErrNotProven is returned if the result does not have the hash that a member of the cluster gave.
+	ErrNotProven = errors.New("the rebuilt file does not have the recorded hash")
 )
 
 // finding is an error about a stored object itself.
@@ -36,7 +46,7 @@ var known = []error{
 	trust.ErrUntrusted, sealed.ErrDamaged, repo.ErrNoData, sealed.ErrNewerFormat, envelope.ErrDamaged,
 	store.NotFound, store.Damaged, store.Unreadable,
 	dbfile.ErrDamaged, changes.ErrDamaged, changes.ErrNewerFormat, changes.ErrDisagree,
-	rebuild.ErrContradiction, rebuild.ErrMissing, rebuild.ErrNotProven,
+	ErrContradiction, ErrMissingRevisions, ErrNotProven,
 }
 
 // Of reports whether an error is about the object that was read, and returns its text.

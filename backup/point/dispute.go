@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
@@ -26,7 +27,7 @@ type dispute struct {
 func (d dispute) undecided() error {
 	return fail.New(fail.Wanting,
 		fmt.Errorf("%w: segments %s and %s hold different changes for revision %d or a later one",
-			rebuild.ErrContradiction, d.used.Key, d.left.Key, d.from),
+			damage.ErrContradiction, d.used.Key, d.left.Key, d.from),
 		fmt.Sprintf("the store received %s later: repeat the command with --without-segment %s, and without "+
 			"--to-revision or with --to-revision %d", d.left.Key, d.left.Key, d.used.Last))
 }
@@ -60,7 +61,7 @@ func (l *Located) rebuildDisputed(ctx context.Context, o MaterialiseOptions,
 		return err == nil && res.Proof != nil && res.Proof.Revision >= from
 	}
 	res, err := run(l.Segments)
-	if proven(res, err) || ctx.Err() != nil || !errors.Is(err, rebuild.ErrNotProven) && err != nil {
+	if proven(res, err) || ctx.Err() != nil || !errors.Is(err, damage.ErrNotProven) && err != nil {
 		return res, err
 	}
 	others, ok := l.othersOfDisputes()

@@ -26,7 +26,7 @@ import (
 const joinSegments = 16
 
 // CompareLog compares a snapshot's db file with the segments of its timeline that lead up to its revision. If
-// they differ, the error is a rebuild.ErrContradiction, and later segments do not continue the snapshot.
+// they differ, the error is a damage.ErrContradiction, and later segments do not continue the snapshot.
 //
 // It reads the segment with that revision, and those before it that were recorded after the snapshot. Older
 // ones may be of a history that had ended by then, which does no harm. Unreadable ones are no evidence.

@@ -7,6 +7,7 @@ import (
 	"maps"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/backup/logindex"
@@ -50,7 +51,7 @@ func (a *applier) prepare(ctx context.Context) (err error) {
 	case target < 1:
 		return fmt.Errorf("invalid revision %d", target)
 	case target < a.res.CompactRevision:
-		return fmt.Errorf("%w: the snapshot's history was compacted at revision %d", ErrMissing,
+		return fmt.Errorf("%w: the snapshot's history was compacted at revision %d", damage.ErrMissingRevisions,
 			a.res.CompactRevision)
 	}
 	if a.segs, err = needed(a.opts.Segments, a.res.Snapshot, target); err != nil {
@@ -127,10 +128,10 @@ func (a *applier) reportProgress() {
 	}
 }
 
-// contradiction makes the error of a record that does not fit an ErrContradiction.
+// contradiction makes the error of a record that does not fit an damage.ErrContradiction.
 func contradiction(err error) error {
 	if _, ok := errors.AsType[*dbfile.RecordError](err); ok {
-		return fmt.Errorf("%w: %w", ErrContradiction, err)
+		return fmt.Errorf("%w: %w", damage.ErrContradiction, err)
 	}
 	return err
 }
@@ -141,7 +142,7 @@ const proofsMax = 1024
 // finish checks that the target was reached, writes the leases, and closes the file.
 func (a *applier) finish(ctx context.Context) error {
 	if got, _ := a.edit.Revisions(); got != a.opts.Target {
-		return fmt.Errorf("%w: %d to %d", ErrMissing, got+1, a.opts.Target)
+		return fmt.Errorf("%w: %d to %d", damage.ErrMissingRevisions, got+1, a.opts.Target)
 	}
 	a.res.Proofs = newestProofs(a.res.Proofs)
 	if err := a.leases.addUsed(ctx, a.edit); err != nil {

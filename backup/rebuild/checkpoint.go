@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
 )
@@ -56,7 +57,7 @@ func Advance(ctx context.Context, o Options) (next Checkpoint, err error) {
 		return next, err
 	}
 	if got, _ := edit.Revisions(); got != o.Target {
-		return next, fmt.Errorf("%w: %d to %d", ErrMissing, got+1, o.Target)
+		return next, fmt.Errorf("%w: %d to %d", damage.ErrMissingRevisions, got+1, o.Target)
 	}
 	next.Snapshot, next.Revision = a.res.Snapshot, o.Target
 	next.Applied, next.When = a.res.Applied, a.res.When

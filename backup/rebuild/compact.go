@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
@@ -32,7 +33,7 @@ type Full struct {
 // without a proof it keeps all.
 //
 // Both files must have the same HashKV, and the new one every recorded hash that can be compared with it, or
-// the error is ErrNotProven. dst must not exist; remove it after an error. The caller makes its name in the
+// the error is damage.ErrNotProven. dst must not exist; remove it after an error. The caller makes its name in the
 // directory durable.
 func Compact(ctx context.Context, path, dst string, at revision.Revision, res Result) (full Full, err error) {
 	defer func() {
@@ -61,7 +62,7 @@ func Compact(ctx context.Context, path, dst string, at revision.Revision, res Re
 	}
 	if full.Info.HashKV != want || full.Info.Revision != res.Revision || full.Info.CompactRevision != at {
 		return full, fmt.Errorf("%w: at revision %d with compaction at %d it is %08x before and %08x after",
-			ErrNotProven, res.Revision, at, want, full.Info.HashKV)
+			damage.ErrNotProven, res.Revision, at, want, full.Info.HashKV)
 	}
 	for i := len(res.Proofs) - 1; i >= 0; i-- {
 		if res.Proofs[i].CompactRevision >= at {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
@@ -118,13 +119,13 @@ func TestMissing(t *testing.T) {
 				Path: h.file(t, 10, 0), Target: 90,
 				Segments: tc.segs,
 			})
-			if !errors.Is(err, rebuild.ErrMissing) || !strings.Contains(err.Error(), tc.missing) {
+			if !errors.Is(err, damage.ErrMissingRevisions) || !strings.Contains(err.Error(), tc.missing) {
 				t.Fatalf("got %v, want %s missing", err, tc.missing)
 			}
 		})
 	}
 	_, err := rebuild.To(t.Context(), rebuild.Options{Path: h.file(t, 50, 40), Target: 39})
-	if !errors.Is(err, rebuild.ErrMissing) || !strings.Contains(err.Error(), "compacted at revision 40") {
+	if !errors.Is(err, damage.ErrMissingRevisions) || !strings.Contains(err.Error(), "compacted at revision 40") {
 		t.Fatalf("rewind below the compaction: %v", err)
 	}
 }
@@ -168,7 +169,7 @@ func TestContradiction(t *testing.T) {
 					Segments: tc.segs,
 				})
 				var seg *rebuild.SegmentError
-				if !errors.Is(err, rebuild.ErrContradiction) || !errors.As(err, &seg) ||
+				if !errors.Is(err, damage.ErrContradiction) || !errors.As(err, &seg) ||
 					seg.Segment != "other" || seg.Revision < 101 || seg.Revision > 102 {
 					t.Fatalf("got %v (%+v), want a contradiction at revision 101 of segment other", err, seg)
 				}
@@ -208,7 +209,7 @@ func TestStranger(t *testing.T) {
 			segment("one", 51, 120, good),
 			stranger,
 		},
-	}); !errors.Is(err, rebuild.ErrContradiction) {
+	}); !errors.Is(err, damage.ErrContradiction) {
 		t.Errorf("two timelines: got %v, want a contradiction", err)
 	}
 }
@@ -227,7 +228,7 @@ func TestProof(t *testing.T) {
 	if err != nil || res.Proof == nil || res.Proof.Revision != 140 || len(res.Proofs) != 2 {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	if _, err = run(proof(140, 70, 1+h.hash(140, 70))); !errors.Is(err, rebuild.ErrNotProven) {
+	if _, err = run(proof(140, 70, 1+h.hash(140, 70))); !errors.Is(err, damage.ErrNotProven) {
 		t.Fatalf("a wrong proof: %v", err)
 	}
 	if res, err = run(); err != nil || res.Proof != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/rebuild/keys"
@@ -61,7 +62,7 @@ func TestTwoHistories(t *testing.T) {
 		_, got["Advance"] = rebuild.Advance(t.Context(), o)
 		for reader, err := range got {
 			sound := possible(log)
-			if sound != (err == nil) || !sound && !errors.Is(err, rebuild.ErrContradiction) {
+			if sound != (err == nil) || !sound && !errors.Is(err, damage.ErrContradiction) {
 				t.Errorf("round %d: %s returns %v for a history that is possible: %v", round, reader, err, sound)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
@@ -95,7 +96,7 @@ func TestGetRefuses(t *testing.T) {
 	h.random(newRand(t), 100)
 	f := open(t, h.file(t, 60, 30))
 	defer f.Close()
-	for target, want := range map[revision.Revision]error{29: keys.ErrCompacted, 90: rebuild.ErrMissing} {
+	for target, want := range map[revision.Revision]error{29: keys.ErrCompacted, 90: damage.ErrMissingRevisions} {
 		n := 0
 		for _, err := range keys.Get(t.Context(), keys.Point{File: f, Revision: target}, keys.Prefix("")) {
 			if n++; !errors.Is(err, want) {

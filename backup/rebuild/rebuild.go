@@ -13,24 +13,12 @@ package rebuild
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/seam"
-)
-
-var (
-	// ErrMissing is returned if the snapshot and the segments do not reach the target without a hole.
-	ErrMissing = errors.New("revisions are missing")
-	// ErrContradiction is returned if a segment and the snapshot, or two segments, hold different changes for
-	// the same revision, if an event does not follow from the state before it, or if a segment is of another
-	// timeline.
-	ErrContradiction = seam.ErrContradiction
-	// ErrNotProven is returned if the result does not have the hash that a member of the cluster gave.
-	ErrNotProven = errors.New("the rebuilt file does not have the recorded hash")
 )
 
 // SegmentError names the segment and the revision at which a rebuild failed.
@@ -131,7 +119,7 @@ func Prove(ctx context.Context, path string, proofs []changes.Proof) error {
 			}
 			if got != p.Hash {
 				return fmt.Errorf("%w: at revision %d with compaction at %d it is %08x, member %x gave %08x",
-					ErrNotProven, p.Revision, p.CompactRevision, got, p.MemberID, p.Hash)
+					damage.ErrNotProven, p.Revision, p.CompactRevision, got, p.MemberID, p.Hash)
 			}
 		}
 		return nil

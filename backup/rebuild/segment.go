@@ -12,6 +12,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
@@ -103,16 +104,16 @@ func needed(segs []Segment, base, target revision.Revision) ([]Segment, error) {
 	end := base
 	for _, s := range segs {
 		if s.Timeline != segs[0].Timeline {
-			return nil, fmt.Errorf("%w: segments of timelines %s and %s", ErrContradiction, segs[0].Timeline,
+			return nil, fmt.Errorf("%w: segments of timelines %s and %s", damage.ErrContradiction, segs[0].Timeline,
 				s.Timeline)
 		}
 		if s.First > end+1 && end < target {
-			return nil, fmt.Errorf("%w: %d to %d, before segment %s", ErrMissing, end+1, s.First-1, s.Key)
+			return nil, fmt.Errorf("%w: %d to %d, before segment %s", damage.ErrMissingRevisions, end+1, s.First-1, s.Key)
 		}
 		end = max(end, s.Last)
 	}
 	if end < target {
-		return nil, fmt.Errorf("%w: %d to %d, after the newest segment", ErrMissing, end+1, target)
+		return nil, fmt.Errorf("%w: %d to %d, after the newest segment", damage.ErrMissingRevisions, end+1, target)
 	}
 	return segs, nil
 }

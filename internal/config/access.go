@@ -89,13 +89,13 @@ func (c *Config) secretFiles() []secretFile {
 	}
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".password_file", path: cl.PasswordFile},
-			cl.TLS.secret(cl.at))
+			clientKey(cl.TLS, cl.at))
 	}
 	return slices.DeleteFunc(all, func(s secretFile) bool { return s.path == "" })
 }
 
-// secret returns the client's key. Installers of etcd use a separate user and group for it.
-func (t TLS) secret(cluster string) secretFile {
+// clientKey returns the client's key. Installers of etcd use a separate user and group for it.
+func clientKey(t TLS, cluster string) secretFile {
 	return secretFile{field: cluster + ".tls.key", path: t.Key, bad: othersAll, anyOwner: true}
 }
 

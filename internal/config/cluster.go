@@ -77,7 +77,7 @@ func (c *Config) clientTLS(t TLS, at string) (*tls.Config, error) {
 	if t.Cert == "" {
 		return out, nil
 	}
-	if err := c.checkSecret(t.secret(strings.TrimSuffix(at, ".tls"))); err != nil {
+	if err := c.checkSecret(clientKey(t, strings.TrimSuffix(at, ".tls"))); err != nil {
 		return nil, err
 	}
 	if _, err := c.readPair(at, t.Cert, t.Key); err != nil {

@@ -157,19 +157,6 @@ type Cluster struct {
 	schemeAssumed bool     // the endpoints were written as host:port
 }
 
-// TLS names the files of an etcd client. They are read at every handshake, so renewed certificates need no
-// restart.
-type TLS struct {
-	// etcd's CA. Default: detected.
-	CA string `yaml:"ca"`
-	// The client certificate. Default: detected.
-	Cert string `yaml:"cert"`
-	// That certificate's key. Default: detected.
-	Key string `yaml:"key"`
-	// The name in the servers' certificates. Default: the endpoint's host.
-	ServerName string `yaml:"server_name"`
-}
-
 // Snapshot configures full snapshots.
 type Snapshot struct {
 	// When to take a snapshot; `never` also turns off the change log.

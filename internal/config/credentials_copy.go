@@ -13,9 +13,6 @@ import (
 	"etcd-steward/internal/host/unit"
 )
 
-// CopiedCredentials is the directory of the daemon's credentials where systemd passes none.
-const CopiedCredentials = "/run/stewardd-secrets" //nolint:gosec // a directory, no credential
-
 // CopyCredentials does the work of LoadCredential= for a systemd that lacks it, on the machine below root.
 // It fills CopiedCredentials, and names that in a file from which the unit takes variables. A credential that
 // cannot be read is passed to skipped: backups may not need it.

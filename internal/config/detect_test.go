@@ -1,13 +1,17 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/integration/fixture"
 	"etcd-steward/internal/host"
+	"etcd-steward/membership/pki/certfile"
 )
 
 const kubeadmPod = `apiVersion: v1
@@ -173,5 +177,33 @@ func TestDetection(t *testing.T) {
 					got["clusters[0].tls.ca"], c.endpoints, c.ca)
 			}
 		})
+	}
+}
+
+// TestDaemonClusters: the daemon's own certificate is found through steward.yaml, and an invalid file does not
+// hide etcd's.
+func TestDaemonClusters(t *testing.T) {
+	const valid = `clusters: [{name: a, endpoints: ["https://a:1"], tls: {ca: /d/ca, cert: /d/c, key: /d/k}}]`
+	for text, want := range map[string]string{
+		valid:         "[server]/p/s [stewardd]/d/c /d/ca /p/ca",
+		"clusters: [": "[server]/p/s /p/ca",
+	} {
+		root := t.TempDir()
+		for name, text := range map[string]string{
+			"/etc/systemd/system/etcd.service": "[Service]\nExecStart=/usr/local/bin/etcd --name m1 " +
+				"--cert-file /p/s --key-file /p/k --trusted-ca-file /p/ca\n",
+			"/d/c": "x", "/d/k": "x", "/d/ca": "x", DefaultPath: text,
+		} {
+			fixture.Put(t, root, name, text)
+		}
+		m := host.Detect(root)
+		layout, err := certfile.Find(m, &m.Etcds[0], DaemonClusters)
+		var all []string
+		for _, p := range layout.Pairs {
+			all = append(all, fmt.Sprint(p.Roles, p.Cert))
+		}
+		if got := strings.Join(append(all, layout.Bundles()...), " "); err != nil || got != want {
+			t.Errorf("%s:\ngot  %s, %v\nwant %s", text, got, err, want)
+		}
 	}
 }

@@ -117,28 +117,6 @@ func TestAgreed(t *testing.T) {
 	}
 }
 
-// TestCluster: who answers and follows the agreed leader is up, and the oldest server's rules hold.
-func TestCluster(t *testing.T) {
-	v := &View{Answers: []Answer{
-		says(1, 1, 1, 2, 3, 4),
-		says(2, 1, 1, 2, 3, 4).with(func(a *Answer) { a.Version = "3.5.29" }),
-		says(3, 0, 1, 2, 3, 4).with(func(a *Answer) { a.Quorum = false }),
-	}}
-	c := v.Cluster()
-	up := ""
-	for _, m := range c.Members {
-		if m.Up {
-			up += m.Name
-		}
-	}
-	if up != "m1m2" || !c.Rules.AddNeedsAll || c.State().Voters != 4 || c.State().Tolerates() != -1 {
-		t.Errorf("got %+v", c)
-	}
-	if c := (&View{}).Cluster(); !c.Rules.AddNeedsAll || !c.Rules.UpdatePromotes || len(c.Members) != 0 {
-		t.Errorf("of nobody: %+v", c)
-	}
-}
-
 // TestAgreedAny: for any answers, everything that is agreed on was in one, and the order of the answers
 // makes no difference.
 func TestAgreedAny(t *testing.T) {
@@ -181,7 +159,7 @@ func TestAgreedAny(t *testing.T) {
 			len(a.Dissent) != len(b.Dissent) {
 			t.Fatalf("got %+v, and in another order %+v", a, b)
 		}
-		v.Cluster()
+		v.Votes()
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/membership/quorum"
+	"etcd-steward/internal/votes"
 )
 
 // OneCluster returns the answers of the agreed cluster, one per member. It is an error if no member answers,
@@ -94,8 +94,8 @@ func (v *View) Silence() string {
 
 // State counts the agreed cluster's voters. Without a leader, every voter that answers counts as up: none
 // could follow one.
-func (v *View) State() quorum.State {
-	agreed, s := v.Agreed(), v.Cluster().State()
+func (v *View) State() votes.Count {
+	agreed, s := v.Agreed(), v.Votes()
 	if agreed.Leader != 0 {
 		return s
 	}
@@ -108,20 +108,18 @@ func (v *View) State() quorum.State {
 	return s
 }
 
-// Cluster returns the agreed cluster for the simulation of changes. A member is up if it answers and follows
-// the agreed leader; a view cannot tell whether it has been connected for etcd's health interval. The rules
-// are those of the oldest server that answers.
-func (v *View) Cluster() (c quorum.Cluster) {
-	agreed := v.Agreed()
-	var versions []string
+// Votes counts the agreed cluster's members. See [View.IsUp].
+func (v *View) Votes() votes.Count {
+	agreed, c := v.Agreed(), votes.None()
 	for _, m := range agreed.Members {
-		a := v.ByID(m.ID)
-		up := a != nil && a.ClusterID == agreed.ClusterID && a.Leader != 0 && a.Leader == agreed.Leader
-		c.Members = append(c.Members, quorum.Member{ID: m.ID, Name: m.Name, Learner: m.Learner, Up: up})
-		if a != nil {
-			versions = append(versions, a.Version)
-		}
+		c.Add(m.Learner, v.IsUp(agreed, m.ID), m.Name != "")
 	}
-	c.Rules = quorum.RulesOf(versions...)
 	return c
+}
+
+// IsUp reports whether a member answers and follows the agreed leader. A view cannot tell whether it has been
+// connected for etcd's health interval.
+func (v *View) IsUp(agreed Agreement, id uint64) bool {
+	a := v.ByID(id)
+	return a != nil && a.ClusterID == agreed.ClusterID && a.Leader != 0 && a.Leader == agreed.Leader
 }

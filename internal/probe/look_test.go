@@ -111,7 +111,7 @@ func TestLook(t *testing.T) {
 				agreed.Leader != v.Answers[0].Leader || agreed.Members[0].Name != "m0" {
 				t.Errorf("agreed: %+v", agreed)
 			}
-			if s := v.Cluster().State(); s.Up != 3 || s.Tolerates() != 1 {
+			if s := v.Votes(); s.Up != 3 || s.Tolerates() != 1 {
 				t.Errorf("state %v", s)
 			}
 			// After a compaction at the newest revision, which 3.5 gives no hash for by name.
@@ -159,7 +159,7 @@ func TestOneLeft(t *testing.T) {
 						return fmt.Errorf("a dead one says %w", a.Err)
 					}
 				}
-				if s := v.Cluster().State(); s.Up != 0 || s.Voters != 3 {
+				if s := v.Votes(); s.Up != 0 || s.Voters != 3 {
 					return fmt.Errorf("state %v", s)
 				}
 				return nil
@@ -199,7 +199,7 @@ func TestBlackHoles(t *testing.T) {
 			t.Errorf("no hash: %s", text(v))
 		}
 	}
-	if s := v.Cluster().State(); s.Voters != 5 || s.Up != 3 || s.Tolerates() != 0 {
+	if s := v.Votes(); s.Voters != 5 || s.Up != 3 || s.Tolerates() != 0 {
 		t.Errorf("state %v", s)
 	}
 	begun := time.Now()

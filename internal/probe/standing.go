@@ -26,7 +26,7 @@ func (s Standing) IsHidden() bool { return s == Heard || s == Unseen }
 
 // SeesMinority reports whether the cluster has a quorum, although too few voters for one answer here.
 func (v *View) SeesMinority() bool {
-	return v.Agreed().Quorum && len(v.Agreed().Members) > 0 && !v.Cluster().State().CanCommit()
+	return v.Agreed().Quorum && len(v.Agreed().Members) > 0 && !v.Votes().CanCommit()
 }
 
 // Standings returns the standing of each agreed member, by its ID.
@@ -49,7 +49,7 @@ func (v *View) Standings() map[uint64]Standing {
 			}
 		}
 	}
-	if s := v.Cluster().State(); minority && s.Voters-down < s.Quorum {
+	if s := v.Votes(); minority && s.Voters-down < s.Quorum {
 		// The read has proven that some of these run, so the signs of their death are wrong.
 		for _, m := range agreed.Members {
 			if all[m.ID] == Down && m.Name != "" {

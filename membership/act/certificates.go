@@ -35,7 +35,7 @@ func (l *local) futureFiles() (*host.Workload, certfile.Layout, error) {
 	if err != nil && !errors.Is(err, setup.ErrNoPKI) {
 		return nil, certfile.Layout{}, err
 	}
-	layout, err := certfile.Find(l.Machine, w.etcd)
+	layout, err := certfile.Find(l.Machine, w.etcd, l.Daemon)
 	admin := certnames.Kubeadm(certnames.KubeadmDir).Admin
 	if _, found := layout.Of(certfile.Admin); !found && layout.Trusted(certfile.Server) == admin.CA {
 		layout.Pairs = append(layout.Pairs, // steward and kubeadm expect it

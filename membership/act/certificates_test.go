@@ -12,6 +12,7 @@ import (
 	"etcd-steward/integration/dirhost"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/plan"
@@ -35,7 +36,8 @@ func TestCertificatesThroughPlan(t *testing.T) {
 		fixture.Put(t, master, "tls/"+name, string(text))
 	}
 	signer, origin := r.site(), r.origin("")
-	signer.Host, signer.Backup = &Host{Machine: host.Detect(master)}, nil // the plan ends at its backup
+	signer.Host = &Host{Machine: host.Detect(master), Daemon: noDaemon}
+	signer.Backup = nil // the plan ends at its backup
 	if signer.CanSign(origin.View) {
 		t.Error("it signs without the CA's key")
 	}
@@ -109,3 +111,6 @@ func TestRequestsThatAreSigned(t *testing.T) {
 		}
 	}
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

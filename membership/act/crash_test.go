@@ -51,7 +51,7 @@ func TestCrashChild(t *testing.T) {
 		}
 		if root != "" {
 			m := host.Detect(root)
-			s.Host = &Host{Machine: m, Control: &setup.Control{
+			s.Host = &Host{Machine: m, Daemon: noDaemon, Control: &setup.Control{
 				Machine:  m,
 				Services: dirhost.Host{Root: root, Etcd: j.Etcd}, Patience: time.Minute,
 			}}

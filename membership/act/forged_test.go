@@ -51,7 +51,10 @@ func (a *addition) siteOn(instead map[string]string) *Site {
 	a.t.Helper()
 	m, s := host.Detect(a.root), a.site()
 	run := dirhost.Host{Root: a.root, Etcd: lab.Tool(a.t, "etcd-"+a.Version), Instead: instead}
-	s.Host = &Host{Machine: m, Control: &setup.Control{Machine: m, Services: run, Patience: 20 * time.Second}}
+	s.Host = &Host{
+		Machine: m, Daemon: noDaemon,
+		Control: &setup.Control{Machine: m, Services: run, Patience: 20 * time.Second},
+	}
 	return s
 }
 

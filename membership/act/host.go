@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/step"
 )
 
@@ -21,6 +22,8 @@ import (
 type Host struct {
 	Machine *host.Machine
 	Control *setup.Control
+	// Daemon tells which files stewardd uses.
+	Daemon certfile.DaemonClusters
 	// Etcd is the name of the etcd that is meant; "": the only one.
 	Etcd string
 	// SetAside allows stopping an etcd of another cluster, and renaming existing data that are not known to

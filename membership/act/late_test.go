@@ -68,7 +68,7 @@ func TestLateCleanUp(t *testing.T) {
 		}
 		s := &Site{
 			Access: probe.Access{Endpoints: []string{endpoint}},
-			Host:   &Host{Machine: host.Detect(roots[m.ID])},
+			Host:   &Host{Machine: host.Detect(roots[m.ID]), Daemon: noDaemon},
 		}
 		return s.Actions()[step.StopRemoved].Late(t.Context(),
 			&plan.Task{Plan: &plan.Plan{Basis: doc}, Again: again})

@@ -45,7 +45,7 @@ func (s *Site) CanSign(v *probe.View) bool {
 
 // findCA returns the path of that CA, and the files of this machine's etcd.
 func (h *Host) findCA(e *host.Workload) (string, certfile.Layout, error) {
-	layout, err := certfile.Find(h.Machine, e)
+	layout, err := certfile.Find(h.Machine, e, h.Daemon)
 	if err != nil {
 		return "", layout, err
 	}

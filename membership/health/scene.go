@@ -26,7 +26,7 @@ type adviser struct {
 
 func newAdviser(v *probe.View, advice *membership.Advice) adviser {
 	w := adviser{
-		view: v, agreed: v.Agreed(), up: v.Answering(), state: v.Cluster().State(),
+		view: v, agreed: v.Agreed(), up: v.Answering(), state: v.Votes(),
 		standings: v.Standings(), minority: v.SeesMinority(), advice: advice, sides: sides.Of(v),
 	}
 	for _, m := range w.agreed.Members {

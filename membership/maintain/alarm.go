@@ -62,7 +62,7 @@ const disarmShare = 0.9
 // hold hashes.
 func GatesOfDisarm(v *probe.View, alarms []Alarm) (all []gate.Gate) {
 	// While CORRUPT is raised, etcd refuses the read that would prove a quorum.
-	if !v.Agreed().Quorum && (!hasKind(Alarms(v), "CORRUPT") || !v.Cluster().State().CanCommit()) {
+	if !v.Agreed().Quorum && (!hasKind(Alarms(v), "CORRUPT") || !v.Votes().CanCommit()) {
 		all = append(all, noQuorum)
 	}
 	if hasKind(alarms, "NOSPACE") {

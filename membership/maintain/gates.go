@@ -33,7 +33,7 @@ var noQuorum = gate.Gate{
 func GatesOfDefrag(v *probe.View, d Defrag, r FreeSpace) []gate.Gate {
 	c := gate.Of(v)
 	all := slices.Concat(common(v, c), c.Answering(), c.Applied())
-	if s := v.Cluster().State(); !d.Single && !d.Idle && s.Tolerates() < 1 {
+	if s := v.Votes(); !d.Single && !d.Idle && s.Tolerates() < 1 {
 		all = append(all, gate.Gate{
 			Rule:     "the cluster keeps its quorum without the member that is defragmented",
 			Evidence: s.String(), Force: true, Fix: gate.AddMember,

@@ -6,7 +6,7 @@
 // a learner has caught up: the step's action checks again.
 package quorum
 
-import "fmt"
+import "etcd-steward/internal/votes"
 
 // Member is a member as the server that is asked sees it.
 type Member struct {
@@ -23,66 +23,17 @@ type Cluster struct {
 }
 
 // Of returns the quorum of this many voters.
-func Of(voters int) int { return voters/2 + 1 }
+func Of(voters int) int { return votes.Quorum(voters) }
 
-// State is a cluster in numbers.
-type State struct {
-	Voters, Learners int
-	Up, Started      int // voters that are up, or that have ever started
-	Quorum           int
-}
+// State is a cluster in numbers: its Voters and Learners, the voters that are Up or have ever Started, and
+// the Quorum. Its methods CanCommit, Tolerates and Warning judge them.
+type State = votes.Count
 
 // State counts the members.
 func (c Cluster) State() State {
-	var s State
+	s := votes.None()
 	for _, m := range c.Members {
-		if m.Learner {
-			s.Learners++
-			continue
-		}
-		s.Voters++
-		if m.Up {
-			s.Up++
-		}
-		if m.Name != "" {
-			s.Started++
-		}
+		s.Add(m.Learner, m.Up, m.Name != "")
 	}
-	s.Quorum = Of(s.Voters)
 	return s
-}
-
-// CanCommit reports whether a majority of the voters is up.
-func (s State) CanCommit() bool { return s.Voters > 0 && s.Up >= s.Quorum }
-
-// Tolerates returns how many more voters may fail before the quorum is lost; negative if it is lost.
-func (s State) Tolerates() int { return s.Up - s.Quorum }
-
-// Warning returns what is fragile although it is allowed, or "".
-func (s State) Warning() string {
-	switch {
-	case s.Voters == 2:
-		return "two voters: the failure of either stops the cluster; one voter alone would be safer"
-	case s.Voters > 0 && s.Voters%2 == 0:
-		return fmt.Sprintf("%d voters tolerate no more failures than %d would", s.Voters, s.Voters-1)
-	case s.Voters > 1 && s.Tolerates() == 0:
-		return "no further voter may fail"
-	}
-	return ""
-}
-
-// String returns the numbers for the table of a plan.
-func (s State) String() string {
-	text := fmt.Sprintf("%s, %d up, quorum %d", counted(s.Voters, "voter"), s.Up, s.Quorum)
-	if s.Learners > 0 {
-		text += ", " + counted(s.Learners, "learner")
-	}
-	return text
-}
-
-func counted(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprintf("%d %s", n, what)
 }

@@ -62,7 +62,7 @@ func (h *healthState) collect(to sink) {
 		return
 	}
 	timestamp(to, mHeLooked, h.view.At)
-	agreed, state := h.view.Agreed(), h.view.Cluster().State()
+	agreed, state := h.view.Agreed(), h.view.Votes()
 	gauge(to, mHeQuorum, truth(agreed.Quorum))
 	gauge(to, mHeVoters, state.Voters)
 	gauge(to, mHeUp, state.Up)

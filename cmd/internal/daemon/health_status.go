@@ -72,7 +72,7 @@ func (h *healthState) print(page *term.Page, now time.Time) {
 	agreed := h.view.Agreed()
 	page.Line("members: %s, surveyed %s ago", h.view.State(), ago(h.view.At))
 	switch {
-	case h.hashed == nil && h.view.Cluster().State().Voters == 1:
+	case h.hashed == nil && h.view.Votes().Voters == 1:
 		page.Line("data: not compared (only one voter)")
 	case h.hashed == nil:
 		page.Line("data: not compared yet")

@@ -6,14 +6,11 @@
 package seam
 
 import (
-	"errors"
 	"fmt"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/revision"
 )
-
-// ErrContradiction is matched by every [*Error].
-var ErrContradiction = errors.New("the change log contradicts itself")
 
 // An Error is evidence of two histories. They may have parted before Revision. It names no key, because the
 // results of verifications are stored without encryption.
@@ -26,5 +23,5 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("two histories: revision %d of the change log %s", e.Revision, e.problem)
 }
 
-// Unwrap returns ErrContradiction.
-func (*Error) Unwrap() error { return ErrContradiction }
+// Unwrap returns damage.ErrContradiction.
+func (*Error) Unwrap() error { return damage.ErrContradiction }

@@ -28,6 +28,7 @@ import (
 type machine struct {
 	*host.Machine
 	control *setup.Control
+	daemon  certfile.DaemonClusters
 	basis   *rollout.Basis
 	// changes is false on a machine that only signs.
 	changes    bool
@@ -40,6 +41,7 @@ func (s *Site) detect(b *rollout.Basis, party string) (*machine, error) {
 	control := *s.Control
 	control.Machine = host.Detect(s.Control.Machine.Root)
 	m := &machine{
+		daemon:  s.Daemon,
 		Machine: control.Machine, control: &control, basis: b, changes: slices.Contains(b.Machines(), party),
 	}
 	if member, ok := b.MemberOf(party); ok {
@@ -93,7 +95,7 @@ func (m *machine) planChanges() (*record, error) {
 	if err := m.checkWorkloads(); err != nil {
 		return nil, err
 	}
-	inUse, err := certfile.Find(m.Machine, m.etcd)
+	inUse, err := certfile.Find(m.Machine, m.etcd, m.daemon)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +213,7 @@ func settingsOf(w *host.Workload) rollout.Settings {
 
 // planSettings records the files and settings of `tls enable`.
 func (m *machine) planSettings(r *record) (err error) {
-	if r.Layout, err = certfile.Propose(m.Machine, m.etcd); err != nil {
+	if r.Layout, err = certfile.Propose(m.Machine, m.etcd, m.daemon); err != nil {
 		return err
 	}
 	r.Renewed, r.Rewritten, r.APIServers = r.Layout, r.Layout.Bundles(), map[string]rollout.Settings{}

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/rolling"
 )
@@ -30,6 +31,8 @@ import (
 // A Site is a machine that takes part in a plan.
 type Site struct {
 	Control *setup.Control
+	// Daemon tells which files stewardd uses.
+	Daemon certfile.DaemonClusters
 	// Access has the configured user and certificates. The endpoints come from the plan.
 	Access probe.Access
 	// Sign answers the requests of all machines. Only the plan's signer calls it.

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/wait"
@@ -70,7 +71,7 @@ func newSite(h dirhost.Host, password string, say func(string, ...any)) *Site {
 		}
 	}
 	return &Site{
-		Control: control, Access: a, Say: say,
+		Control: control, Daemon: noDaemon, Access: a, Say: say,
 		Pace: Pace{Poll: 200 * time.Millisecond, Settle: 300 * time.Millisecond, Start: 3 * time.Minute},
 	}
 }
@@ -295,3 +296,6 @@ func (tr trial) execute(ctx context.Context, interrupt func(), plans *planstore.
 	}
 	return part.Run(ctx)
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

@@ -73,7 +73,8 @@ func unitWith(flags string) string {
 func newRig(t *testing.T, cert, key, flags string) *rig {
 	lab.NeedRoot(t)
 	m := machineWith(t, etcdUnit, unitWith("--cert-file "+cert+" --key-file "+key+" "+flags))
-	return &rig{m, must(pki.NewAuthority("ca", "", time.Now(), 0)), must(Find(m, &m.Etcds[0])).Pairs[0]}
+	pair := must(Find(m, &m.Etcds[0], noDaemon)).Pairs[0]
+	return &rig{m, must(pki.NewAuthority("ca", "", time.Now(), 0)), pair}
 }
 
 func usualRig(t *testing.T) *rig {

@@ -83,22 +83,27 @@ func (l Layout) Bundles() (all []string) {
 
 // Find returns the files that an etcd and its clients on this machine use. Auto-TLS has none. On a machine
 // with API servers only, e is nil.
-func Find(m *host.Machine, e *host.Workload) (Layout, error) { return findLayout(m, e, false) }
+func Find(m *host.Machine, e *host.Workload, daemon DaemonClusters) (Layout, error) {
+	return findLayout(m, e, daemon, false)
+}
 
 // Propose is [Find] with conventional paths for the missing files of mutual TLS. The result stays the same
 // while those paths are configured one by one.
-func Propose(m *host.Machine, e *host.Workload) (Layout, error) { return findLayout(m, e, true) }
+func Propose(m *host.Machine, e *host.Workload, daemon DaemonClusters) (Layout, error) {
+	return findLayout(m, e, daemon, true)
+}
 
 // finder collects a layout.
 type finder struct {
 	Layout
 	machine *host.Machine
+	daemon  DaemonClusters
 	propose bool
 	err     error // the first one
 }
 
-func findLayout(m *host.Machine, e *host.Workload, propose bool) (Layout, error) {
-	f := &finder{Layout: Layout{trusted: map[Role]string{}}, machine: m, propose: propose}
+func findLayout(m *host.Machine, e *host.Workload, daemon DaemonClusters, propose bool) (Layout, error) {
+	f := &finder{Layout: Layout{trusted: map[Role]string{}}, machine: m, daemon: daemon, propose: propose}
 	c := ConventionOf(m, e)
 	if e != nil {
 		f.addConfigured(Server, e, "cert-file", "key-file", "trusted-ca-file", c.Server)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 )
 
@@ -46,7 +47,7 @@ func describe(l Layout) string {
 func TestLayouts(t *testing.T) {
 	server := unitWith("--cert-file /p/s --key-file /p/k --trusted-ca-file /p/ca")
 	for _, c := range []struct {
-		find  func(*host.Machine, *host.Workload) (Layout, error)
+		find  func(*host.Machine, *host.Workload, DaemonClusters) (Layout, error)
 		files []string
 		want  string
 	}{
@@ -64,10 +65,6 @@ func TestLayouts(t *testing.T) {
 			daemonUnit + ".d/a.conf", "[Service]\nLoadCredential=etcd-cert:/d/%H\n",
 		}, "[server]/p/s [stewardd]/d/node1 /p/ca"},
 		{Find, []string{
-			etcdUnit, server, "/d/c", "x", "/d/k", "x", "/d/ca", "x", "/etc/steward/steward.yaml",
-			`clusters: [{name: a, endpoints: ["https://a:1"], tls: {ca: /d/ca, cert: /d/c, key: /d/k}}]`,
-		}, "[server]/p/s [stewardd]/d/c /d/ca /p/ca"},
-		{Find, []string{
 			etcdUnit, unitWith("--cert-file /etc/ssl/certs/etcd.pem --key-file /etc/ssl/certs/etcd-key.pem"),
 			"/etc/ssl/certs/etcd-client.pem", "x",
 		}, "[server]/etc/ssl/certs/etcd.pem [admin]/etc/ssl/certs/etcd-client.pem"},
@@ -81,7 +78,7 @@ func TestLayouts(t *testing.T) {
 			"/etc/kubernetes/pki/kube-apiserver/etcd-ca.crt"},
 	} {
 		m := machineWith(t, c.files...)
-		if got := describe(must(c.find(m, etcdOf(m)))); got != c.want {
+		if got := describe(must(c.find(m, etcdOf(m), noDaemon))); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)
 		}
 	}
@@ -93,18 +90,18 @@ func TestProposalIsStable(t *testing.T) {
 		etcdPod:  func(flags string) string { return podWith("etcd", "/etc", "--name=m1 "+flags) },
 	} {
 		m := machineWith(t, file, text(""))
-		want, flags := must(Propose(m, etcdOf(m))), ""
+		want, flags := must(Propose(m, etcdOf(m), noDaemon)), ""
 		admin, _ := want.Of(Admin)
 		for role, prefix := range map[Role]string{Server: " --", Peer: " --peer-"} {
 			p, _ := want.Of(role)
 			flags += prefix + "cert-file=" + p.Cert + prefix + "key-file=" + p.Key
 			flags += prefix + "trusted-ca-file=" + p.CA
 			m = machineWith(t, file, text(flags), admin.Cert, "x")
-			if got := must(Propose(m, etcdOf(m))); !reflect.DeepEqual(got, want) {
+			if got := must(Propose(m, etcdOf(m), noDaemon)); !reflect.DeepEqual(got, want) {
 				t.Errorf("with %s:\ngot  %v\nwant %v", flags, got, want)
 			}
 		}
-		if got := must(Find(m, etcdOf(m))); !reflect.DeepEqual(got, want) {
+		if got := must(Find(m, etcdOf(m), noDaemon)); !reflect.DeepEqual(got, want) {
 			t.Errorf("found %v\nwant  %v", got, want)
 		}
 	}
@@ -115,7 +112,7 @@ func TestFirstRequestObeysSettings(t *testing.T) {
 		"--client-cert-allowed-hostname clients.test --cipher-suites TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 "+
 		"--listen-client-urls http://0.0.0.0:2379,http://[fd00::1]:2379"))
 	e := etcdOf(m)
-	hosts, l := Hosts(m, e, []string{"http://127.0.0.9:2380"}), must(Propose(m, e))
+	hosts, l := Hosts(m, e, []string{"http://127.0.0.9:2380"}), must(Propose(m, e, noDaemon))
 	if want := []string{"127.0.0.1", "::1", "fd00::1", "localhost", "node1"}; !slices.Equal(hosts, want) {
 		t.Errorf("hosts %v, want %v", hosts, want)
 	}
@@ -133,6 +130,9 @@ func TestFirstRequestObeysSettings(t *testing.T) {
 
 func TestSingleFileMountIsRefused(t *testing.T) {
 	m := machineWith(t, etcdPod, podWith("etcd", "/p/both", "--cert-file=/p/both --key-file=/p/both"))
-	_, err := Request(m, etcdOf(m), must(Find(m, etcdOf(m))).Pairs[0], nil, "a")
+	_, err := Request(m, etcdOf(m), must(Find(m, etcdOf(m), noDaemon)).Pairs[0], nil, "a")
 	refused(t, err, "mounts the single file /p/both")
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

@@ -41,13 +41,20 @@ func readerOf(m *host.Machine, w *host.Workload) (p Pair, err error) {
 	return p, nil
 }
 
+// DaemonClusters reads the clusters of a machine's steward.yaml.
+type DaemonClusters func(*host.Machine) []config.DaemonCluster
+
 // addDaemon adds stewardd's files: those in steward.yaml, else those that systemd passes as credentials.
 func (f *finder) addDaemon(e *host.Workload) {
 	m := f.machine
-	cluster, ok := daemonCluster(m, e)
-	if !ok {
+	all := f.daemon(m)
+	i := slices.IndexFunc(all, func(cl config.DaemonCluster) bool {
+		return len(all) == 1 && isFirstEtcd(m, e) || e != nil && (cl.Name == e.Name || e.Serves(cl.Endpoints))
+	})
+	if i < 0 {
 		return
 	}
+	cluster := all[i]
 	var entries []unit.Entry
 	if service, err := unit.Load(m.Tree(), "stewardd.service"); err == nil {
 		entries = service.Entries
@@ -82,31 +89,6 @@ func (f *finder) addDaemon(e *host.Workload) {
 		p = ownReader() // systemd, or root's commands
 	}
 	f.addPair(Daemon, files, p)
-}
-
-// daemonCluster returns the cluster of e in steward.yaml. An invalid file counts as an empty one: it must not
-// prevent the renewal of etcd's certificates.
-func daemonCluster(m *host.Machine, e *host.Workload) (config.Cluster, bool) {
-	c, err := config.Resolve(config.Options{
-		Path: m.Path(config.DefaultPath), Optional: true, NoEtcd: true, Root: m.Root,
-		// This process may be the daemon, whose credentials are only copies.
-		LookupEnv: func(name string) (string, bool) {
-			if name == "CREDENTIALS_DIRECTORY" {
-				return "/nonexistent", true
-			}
-			return "", false
-		},
-	})
-	if err != nil {
-		return config.Cluster{Name: config.DefaultCluster}, isFirstEtcd(m, e)
-	}
-	for _, cl := range c.Clusters {
-		if len(c.Clusters) == 1 && isFirstEtcd(m, e) ||
-			e != nil && (cl.Name == e.Name || e.Serves(cl.Endpoints)) {
-			return cl, true
-		}
-	}
-	return config.Cluster{}, false
 }
 
 // Predates reports whether a process runs, and may have started before one of the files was written. A time

@@ -49,7 +49,7 @@ func (b *Batch) isDue(leaf *x509.Certificate) (bool, error) {
 func (b *Batch) RenewDue(ctx context.Context, m *host.Machine, e *host.Workload,
 	allow func(left time.Duration) error,
 ) (renewed []Certificate, skipped error) {
-	layout, err := certfile.Find(m, e)
+	layout, err := certfile.Find(m, e, b.Daemon)
 	if err != nil {
 		return nil, err
 	}

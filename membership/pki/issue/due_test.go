@@ -22,7 +22,7 @@ func TestIsDue(t *testing.T) {
 		{ca: 100, leaf: 90, age: 60, due: true},
 		{ca: 90, leaf: 365, age: 60, refused: true},
 	} {
-		b := &Batch{Now: time.Now(), Validity: c.leaf * day}
+		b := &Batch{Now: time.Now(), Validity: c.leaf * day, Daemon: noDaemon}
 		var err error
 		if b.CA, err = pki.NewAuthority("ca", "", b.Now, c.ca*day); err != nil {
 			t.Fatal(err)

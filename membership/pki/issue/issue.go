@@ -40,6 +40,8 @@ type Batch struct {
 	Roles []certfile.Role
 	// TrustSubject copies the subjects that [certfile.Prove] would refuse.
 	TrustSubject bool
+	// Daemon tells which files stewardd uses.
+	Daemon certfile.DaemonClusters
 	// Warn reports a check that was not possible.
 	Warn func(format string, a ...any)
 

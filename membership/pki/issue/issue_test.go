@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki"
 )
@@ -26,7 +28,7 @@ func must[T any](v T, err error) T {
 }
 
 func newBatch(t *testing.T, now time.Time) Batch {
-	return Batch{CA: must(pki.NewAuthority("ca", "", time.Now(), 0)), Now: now, Warn: t.Logf}
+	return Batch{CA: must(pki.NewAuthority("ca", "", time.Now(), 0)), Now: now, Daemon: noDaemon, Warn: t.Logf}
 }
 
 // TestIssuedForRealEtcd starts etcd with the files of a future member. It then issues their successors with
@@ -109,3 +111,6 @@ func TestSurveyFromThePast(t *testing.T) {
 		t.Errorf("clock %v, error %v", a.Clock, a.Err)
 	}
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

@@ -67,7 +67,7 @@ func (b *Batch) Machine(ctx context.Context, m *host.Machine, e *host.Workload) 
 // findPairs takes the files in use. A machine that is not yet a member gets the conventional ones.
 func (r *Renewal) findPairs() (err error) {
 	m, e := r.machine, r.etcd
-	if r.layout, err = certfile.Find(m, e); err != nil {
+	if r.layout, err = certfile.Find(m, e, r.batch.Daemon); err != nil {
 		return err
 	}
 	switch {
@@ -78,7 +78,7 @@ func (r *Renewal) findPairs() (err error) {
 			return fail.Refused(fmt.Errorf("%s has no certificate files", e.Label()),
 				hint.F("`{steward tls enable}` issues the first ones, and switches the cluster to them"))
 		}
-		r.layout, err = certfile.Propose(m, e)
+		r.layout, err = certfile.Propose(m, e, r.batch.Daemon)
 		// Without /etc/etcd.env, only this directory tells kubespray's machine, and member join prefers it.
 		if e.Bare() && e.Kind == host.Unit && m.Tree().Exists(certnames.KubesprayDir) {
 			reader, _ := r.layout.Of(certfile.Server)

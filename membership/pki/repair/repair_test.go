@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/membership/pki"
@@ -104,7 +105,7 @@ const nowhere = "https://127.0.0.1:1"
 
 func (m member) put(name, content string) { fixture.Put(m.T, m.root, pkiDir+name, content) }
 
-func (m member) open() *Site { return must(Open(host.Detect(m.root), "", m.Logf)) }
+func (m member) open() *Site { return must(Open(host.Detect(m.root), "", noDaemon, m.Logf)) }
 
 // answer signs the request of a role, and returns the site after it has taken the answer.
 func (m member) answer(role string, sign func(crypto.PublicKey) string) (*Site, error) {
@@ -273,3 +274,6 @@ func TestLoneMemberFirst(t *testing.T) {
 		}
 	}
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

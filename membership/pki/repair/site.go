@@ -36,6 +36,7 @@ type Site struct {
 	machine *host.Machine
 	etcd    *host.Workload // nil on a machine with API servers only
 	control *setup.Control
+	daemon  certfile.DaemonClusters
 	say     func(format string, a ...any)
 	layout  certfile.Layout
 	// proposed reports that no setting names the files yet.
@@ -68,9 +69,11 @@ func fingerprint(c *x509.Certificate) string { return fmt.Sprintf("%.6x", sha256
 
 // Open reads the files of the etcd of that name, or the only one. A machine without TLS gets the conventional
 // paths. say receives progress and warnings.
-func Open(m *host.Machine, etcd string, say func(string, ...any)) (s *Site, err error) {
+func Open(m *host.Machine, etcd string, daemon certfile.DaemonClusters, say func(string, ...any),
+) (s *Site, err error) {
 	s = &Site{
-		machine: m, control: setup.NewControl(m), say: say, bundles: map[string][]*x509.Certificate{},
+		machine: m, control: setup.NewControl(m), daemon: daemon, say: say,
+		bundles:   map[string][]*x509.Certificate{},
 		bundleTag: "ca-" + time.Now().UTC().Format("20060102-150405"),
 	}
 	if len(m.Etcds)+len(m.Missed) > 0 || etcd != "" {
@@ -102,11 +105,11 @@ func Open(m *host.Machine, etcd string, say func(string, ...any)) (s *Site, err 
 }
 
 func (s *Site) findFiles() (err error) {
-	if s.layout, err = certfile.Find(s.machine, s.etcd); err != nil || len(s.layout.Pairs) > 0 {
+	if s.layout, err = certfile.Find(s.machine, s.etcd, s.daemon); err != nil || len(s.layout.Pairs) > 0 {
 		return err
 	}
 	s.proposed = true
-	if s.layout, err = certfile.Propose(s.machine, s.etcd); err != nil || len(s.layout.Pairs) > 0 {
+	if s.layout, err = certfile.Propose(s.machine, s.etcd, s.daemon); err != nil || len(s.layout.Pairs) > 0 {
 		return err
 	}
 	// The static pod of a future member does not exist yet.

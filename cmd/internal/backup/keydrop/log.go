@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
@@ -101,7 +102,7 @@ func (s *search) countUpTo(ctx context.Context, from Count, to, tail object.Revi
 		counts = append(counts, named)
 	}
 	exact, err := s.countEvents(ctx, counts[len(counts)-1], to)
-	if errors.Is(err, rebuild.ErrMissing) {
+	if errors.Is(err, damage.ErrMissingRevisions) {
 		err = errors.New("the change log lacks some of the changes before it")
 	}
 	return append(counts, exact...), err

@@ -55,7 +55,9 @@ func (s Site) Renew(ctx context.Context, cl *config.Cluster) ([]issue.Certificat
 			return nil, fail.Refused(err, advice)
 		}
 	}
-	b := &issue.Batch{Now: s.Now, Validity: time.Duration(cl.Renew.Validity), Warn: s.Say}
+	b := &issue.Batch{
+		Now: s.Now, Validity: time.Duration(cl.Renew.Validity), Daemon: config.DaemonClusters, Warn: s.Say,
+	}
 	b.CA, err = cadir.Load(path, cadir.Options{Key: cl.Renew.CAKey, Identities: s.Identities})
 	if err != nil {
 		return nil, fail.Refused(err, advice)

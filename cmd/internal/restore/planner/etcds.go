@@ -13,7 +13,6 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -43,21 +42,9 @@ func (n *Node) secondarySite(ctx context.Context, main *act.Site, of cluster.Sec
 	}
 	other, site := n.Beside(of), *main
 	site.Etcd, site.Backup, site.Repo = of.Etcd, other.BackupNow, nil
-	name := n.Settings().ClusterOf(e)
-	known, err := n.Settings().Cluster(cmp.Or(name, n.ClusterName()))
-	if err != nil {
+	if site.Access, err = n.AccessTo(main.Machine, e); err != nil {
 		return nil, err
 	}
-	cl := *known
-	if name == "" { // it is not configured: like the main one, at its own address
-		found := config.Reach(main.Machine, e)
-		cl.Endpoints, cl.TLS, cl.Username, cl.PasswordFile = found.Endpoints, found.TLS, "", ""
-	}
-	etcd, err := cl.Etcd()
-	if err != nil {
-		return nil, err
-	}
-	site.Access = etcd.Access
 	if of.Cluster == "" || main.Repo == nil {
 		return &site, nil
 	}
@@ -107,7 +94,7 @@ func (r *Restoration) planSecondaries(ctx context.Context, o restore.Options) er
 func (r *Restoration) planSecondary(ctx context.Context, e *host.Workload, resources []string,
 	o restore.Options,
 ) (err error) {
-	s := cluster.Secondary{Etcd: e.Name, Cluster: r.Settings().ClusterOf(e)}
+	s := cluster.Secondary{Etcd: e.Name, Cluster: r.ClusterOf(e)}
 	if s.Basis, err = r.basis.Beside(e.InitialCluster()); err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (n *Node) MemberHere(p *plan.Plan) (string, error) {
 // Actions returns the actions of a restore that is already open. The sources must trust the signers of its
 // basis, and follow the links that come with its keys.
 func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys handover.Machine) (plan.Actions, error) {
-	n.encryptAsBefore(b.Recipients)
+	n.EncryptAsBefore(b.Recipients)
 	site, err := n.restoreSite(ctx)
 	if err != nil {
 		return nil, err

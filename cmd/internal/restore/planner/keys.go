@@ -31,7 +31,7 @@ func objectsOf(ctx context.Context, r *repo.Repo, p *restore.Plan) ([]string, er
 
 // offerKeys prepares the plan's secret: the file keys of the objects that it reads, and links to them.
 func (r *Restoration) offerKeys(ctx context.Context, m handover.Machine) error {
-	sc, err := r.Settings().StoreConfig()
+	sc, err := r.StoreConfig()
 	if err != nil {
 		return err
 	}

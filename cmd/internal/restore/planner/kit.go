@@ -17,7 +17,6 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -198,7 +197,7 @@ func (n *Node) ExecuteKit(ctx context.Context, out *RestoredKit, content *kit.Ki
 		if err := n.recordKit(out); err != nil {
 			return err
 		}
-		if err := provision.KeepURLs(n.StateDir, out.repo, out.urls); err != nil {
+		if err := n.KeepURLs(out.repo, out.urls); err != nil {
 			return err
 		}
 		if err := install.HoldEtcds(ctx, setup.NewControl(n.Machine())); err != nil {

@@ -112,7 +112,7 @@ func (n *Node) kitHint(k cluster.Kit, entries string) hint.Text {
 	}
 	args = slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--allow-unsigned=") })
 	for _, pin := range n.Hints.Vouched {
-		if len(n.Settings().Trust.Hosts) == 0 && (k.Host == "" || k.Host == pin.Host) {
+		if !n.PinsHosts() && (k.Host == "" || k.Host == pin.Host) {
 			args = append(args, "--trust", pin.String())
 		}
 	}

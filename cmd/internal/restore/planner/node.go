@@ -7,19 +7,18 @@ package planner
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"filippo.io/age"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/internal/backup/planstore"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
@@ -44,14 +43,27 @@ type Person interface {
 // Sources open what the configuration names. They are asked late, since an empty machine has no etcd and no
 // certificates before its node kit is restored.
 type Sources interface {
-	Settings() *config.Config
 	// Reload reads the configuration again.
 	Reload() error
 	// EtcdName and ClusterName are "" unless one of several was chosen.
 	EtcdName() string
 	ClusterName() string
 	Repository(context.Context) (*repo.Repo, error)
+	StoreConfig() (store.Config, error)
+	// PinsHosts reports whether the configuration names the hosts that it trusts.
+	PinsHosts() bool
 	Access() (probe.Access, error)
+	// ClusterOf returns the name of an etcd's configured cluster, or "". AccessTo reaches that etcd.
+	ClusterOf(*host.Workload) string
+	AccessTo(*host.Machine, *host.Workload) (probe.Access, error)
+
+	// RefuseRecipients returns an error if typed recipients leave out a configured one.
+	RefuseRecipients() error
+	// EncryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none
+	// are configured here: that must not stop a restore. It returns them if they are used.
+	EncryptAsBefore(before []string) []string
+	// KeepURLs leaves the notification and ping URLs of a node kit for setup.
+	KeepURLs(r *repo.Repo, credentials map[string][]byte) error
 
 	Identities() ([]age.Identity, error)
 	IdentitiesOrAsk(context.Context) ([]age.Identity, error)
@@ -69,11 +81,12 @@ type Sources interface {
 type Node struct {
 	Person
 	Sources
-	// Machine detects what it runs now.
-	Machine  func() *host.Machine
-	Hostname string
-	StateDir string
-	Progress point.Progress
+	// Machine detects what it runs now, and NewControl starts and stops that.
+	Machine    func() *host.Machine
+	NewControl func(*host.Machine) *setup.Control
+	Hostname   string
+	StateDir   string
+	Progress   point.Progress
 	// Ask returns a line that the person types.
 	Ask func(ctx context.Context, question string) (string, error)
 	// Brief leaves out what is routine about a node kit.
@@ -141,25 +154,9 @@ func (n *Node) offlineSite() (*act.Site, error) {
 	}
 	m := n.Machine()
 	site := &act.Site{
-		Machine: m, Control: diagnosis.NewControl(m), Etcd: n.EtcdName(), Access: access,
+		Machine: m, Control: n.NewControl(m), Etcd: n.EtcdName(), Access: access,
 		Backup: n.BackupNow, Progress: n.Progress,
 	}
 	site.Secondary = n.secondarySites(site)
 	return site, nil
-}
-
-// encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
-// configured here: that must not stop a restore. It returns them if they are used.
-func (n *Node) encryptAsBefore(before []string) []string {
-	if c := n.Settings(); len(before) > 0 && LocalDir(n.StateDir, c.Store) != "" { // also in a resumed run
-		c.Encryption = config.Encryption{Recipients: before}
-		return before
-	}
-	_, err := n.Settings().Recipients()
-	if err == nil || len(before) == 0 || errors.Is(err, config.ErrRecipientsLeftOut) {
-		return nil
-	}
-	n.Note("no recipients are configured: new backups are encrypted like the restored one")
-	n.Settings().Encryption.Recipients = before
-	return before
 }

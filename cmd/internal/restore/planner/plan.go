@@ -17,7 +17,6 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/planstore"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
@@ -125,7 +124,7 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 			return nil, fail.Hint(err, "restore each master by hand: docs/restore/cluster.md#by-hand")
 		}
 	}
-	r.basis.Recipients = r.encryptAsBefore(r.Located().Snapshot.Object.Recipients)
+	r.basis.Recipients = r.EncryptAsBefore(r.Located().Snapshot.Object.Recipients)
 	if options.StoreWarning != "" {
 		r.warn("%s", options.StoreWarning)
 	}
@@ -162,7 +161,7 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 
 // checkMachine wants no open plan, and an etcd that a plan can stop and start. An empty master gets one.
 func (r *Restoration) checkMachine(ctx context.Context) (err error) {
-	if _, err := r.Settings().Recipients(); errors.Is(err, config.ErrRecipientsLeftOut) {
+	if err := r.RefuseRecipients(); err != nil {
 		return err // the restore ends with a backup
 	}
 	if r.Plans, err = r.openPlans(ctx); err != nil {

@@ -17,9 +17,9 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/fixture"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -60,11 +60,14 @@ func (p *person) Usage(format string, a ...any) error {
 // fixedSources have a repository, and no endpoint of etcd. What planning must not call, panics.
 type fixedSources struct {
 	Sources
-	config *config.Config
-	repo   *repo.Repo
+	repo *repo.Repo
 }
 
-func (s fixedSources) Settings() *config.Config                                { return s.config }
+func (s fixedSources) PinsHosts() bool                                         { return false }
+func (s fixedSources) ClusterOf(*host.Workload) string                         { return "" }
+func (s fixedSources) RefuseRecipients() error                                 { return nil }
+func (s fixedSources) EncryptAsBefore([]string) []string                       { return nil }
+func (s fixedSources) KeepURLs(*repo.Repo, map[string][]byte) error            { return nil }
 func (s fixedSources) EtcdName() string                                        { return "etcd" }
 func (s fixedSources) ClusterName() string                                     { return "" }
 func (s fixedSources) Repository(context.Context) (*repo.Repo, error)          { return s.repo, nil }
@@ -94,14 +97,10 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, root: t.TempDir(), state: filepath.Join(t.TempDir(), "state"), person: new(person)}
 	fixture.Put(t, r.root, "proc/self/.keep", "")
 	fixture.Put(t, r.root, "proc/7/cmdline", "kubelet\x00")
-	cfg, err := config.Resolve(config.Options{
-		Root: r.root, LookupEnv: func(string) (string, bool) { return "", false },
-	})
-	r.must(err)
 	stored, err := repo.Open(t.Context(), repotest.StoreOf(t), "main")
 	r.must(err)
 	signer := repotest.NewHost(t, "m1")
-	r.sources = fixedSources{config: cfg, repo: stored.Trusting(signer.Policy(signer))}
+	r.sources = fixedSources{repo: stored.Trusting(signer.Policy(signer))}
 
 	// Without a trial, nothing reads the content of a backup that is not encrypted.
 	m, data := repotest.NewManifest(object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, 42, time.Now())
@@ -153,7 +152,7 @@ spec:
 func (r *rig) node() *Node {
 	return &Node{
 		Person: r.person, Sources: r.sources, Hostname: "m2", StateDir: r.state,
-		Machine: func() *host.Machine { return host.Detect(r.root) },
+		Machine: func() *host.Machine { return host.Detect(r.root) }, NewControl: setup.NewControl,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/integration/fixture"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/restore/cluster"
@@ -103,7 +104,7 @@ func TestKitHasEtcdctlPair(t *testing.T) {
 			m := detect("", "")
 			e, err := m.Etcd(c.etcd)
 			r.must(err)
-			layout, err := certfile.Propose(m, e)
+			layout, err := certfile.Propose(m, e, noDaemon)
 			r.must(err)
 			server, _ := layout.Of(certfile.Server)
 			admin, _ := layout.Of(certfile.Admin)
@@ -137,3 +138,6 @@ func restoredUnderMap(r *rig, k *kit.Kit) (written []string) {
 	}
 	return written
 }
+
+// noDaemon returns the daemon's clusters on a machine without steward.yaml.
+func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }

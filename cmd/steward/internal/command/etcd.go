@@ -104,6 +104,7 @@ func (s *Session) Site() (*act.Site, error) {
 			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s.Call, question) == nil
 		},
 		Host: &act.Host{
+			Daemon:  config.DaemonClusters,
 			Machine: m, Control: diagnosis.NewControl(m), Etcd: s.EtcdName(),
 		},
 	}, nil

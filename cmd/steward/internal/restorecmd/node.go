@@ -1,16 +1,24 @@
 package restorecmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"filippo.io/age"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )
@@ -19,7 +27,7 @@ import (
 func nodeOf(s *command.Session) *planner.Node {
 	return &planner.Node{
 		Person: s, Sources: sources{s}, Machine: s.Machine, Hostname: command.Hostname(),
-		StateDir: s.StateDir(), Progress: s.Bars.Update,
+		NewControl: diagnosis.NewControl, StateDir: s.StateDir(), Progress: s.Bars.Update,
 		DryRun: s.Flags.DryRun, Yes: s.Flags.Yes, AllowUnsigned: s.Given(&s.Flags.AllowUnsigned),
 		ExpectsNewMachines: s.Parent != nil, Brief: s.Parent != nil && s.Parent.Brief,
 		Ask: func(ctx context.Context, question string) (string, error) {
@@ -56,7 +64,55 @@ func nodeWithKit(s *command.Session, o planner.KitOptions) *planner.Node {
 // sources makes a session the [planner.Sources].
 type sources struct{ *command.Session }
 
-func (s sources) Settings() *config.Config { return s.Config }
+func (s sources) StoreConfig() (store.Config, error) { return s.Config.StoreConfig() }
+
+func (s sources) PinsHosts() bool { return len(s.Config.Trust.Hosts) > 0 }
+
+func (s sources) ClusterOf(e *host.Workload) string { return s.Config.ClusterOf(e) }
+
+func (s sources) AccessTo(m *host.Machine, e *host.Workload) (probe.Access, error) {
+	name := s.ClusterOf(e)
+	known, err := s.Config.Cluster(cmp.Or(name, s.ClusterName()))
+	if err != nil {
+		return probe.Access{}, err
+	}
+	cl := *known
+	if name == "" { // it is not configured: like the main one, at its own address
+		found := config.Reach(m, e)
+		cl.Endpoints, cl.TLS, cl.Username, cl.PasswordFile = found.Endpoints, found.TLS, "", ""
+	}
+	etcd, err := cl.Etcd()
+	if err != nil {
+		return probe.Access{}, err
+	}
+	return etcd.Access, nil
+}
+
+func (s sources) RefuseRecipients() error {
+	if _, err := s.Config.Recipients(); errors.Is(err, config.ErrRecipientsLeftOut) {
+		return err
+	}
+	return nil
+}
+
+func (s sources) EncryptAsBefore(before []string) []string {
+	c := s.Config
+	if len(before) > 0 && planner.LocalDir(s.StateDir(), c.Store) != "" { // also in a resumed run
+		c.Encryption = config.Encryption{Recipients: before}
+		return before
+	}
+	_, err := c.Recipients()
+	if err == nil || len(before) == 0 || errors.Is(err, config.ErrRecipientsLeftOut) {
+		return nil
+	}
+	s.Note("no recipients are configured: new backups are encrypted like the restored one")
+	c.Encryption.Recipients = before
+	return before
+}
+
+func (s sources) KeepURLs(r *repo.Repo, credentials map[string][]byte) error {
+	return provision.KeepURLs(s.StateDir(), r, credentials)
+}
 
 func (s sources) Reload() error {
 	if err := s.Reconfigure(); err != nil {

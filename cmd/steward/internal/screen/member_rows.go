@@ -172,7 +172,7 @@ type ClusterState struct {
 
 // StateOf counts the members of a view.
 func StateOf(v *probe.View) ClusterState {
-	s, agreed, standings := v.Cluster().State(), v.Agreed(), v.Standings()
+	s, agreed, standings := v.Votes(), v.Agreed(), v.Standings()
 	out := ClusterState{
 		Voters: s.Voters, Learners: s.Learners, Up: v.State().Up, Quorum: s.Quorum,
 		Tolerates: s.Tolerates(), Commits: agreed.Quorum,

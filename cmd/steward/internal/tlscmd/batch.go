@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
@@ -25,6 +26,7 @@ type batchOptions struct {
 func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *issue.Batch, err error) {
 	warned := map[string]bool{}
 	b = &issue.Batch{
+		Daemon:  config.DaemonClusters,
 		KeyType: pki.KeyType(o.keyType), Hosts: o.hosts, TrustSubject: o.trustSubject,
 		Warn: func(format string, a ...any) {
 			if text := fmt.Sprintf(format, a...); !warned[text] {

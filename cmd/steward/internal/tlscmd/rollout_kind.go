@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/setup"
@@ -76,7 +77,7 @@ func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party str
 
 // newSite returns this machine for a TLS plan, without a signer.
 func (k *rolloutKind) newSite(s *command.Session) (*tlsact.Site, error) {
-	site := &tlsact.Site{Control: setup.NewControl(s.Machine()), Say: s.Note}
+	site := &tlsact.Site{Control: setup.NewControl(s.Machine()), Daemon: config.DaemonClusters, Say: s.Note}
 	for _, text := range k.ignored {
 		addr, err := netip.ParseAddr(text)
 		if err != nil {

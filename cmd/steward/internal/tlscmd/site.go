@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/repair"
 )
@@ -15,7 +16,7 @@ import (
 type siteOptions struct{ allowNewNames, trustSubject bool }
 
 func (o *siteOptions) openSite(c *command.Call) (*repair.Site, error) {
-	site, err := repair.Open(c.Machine(), c.EtcdName(), c.Note)
+	site, err := repair.Open(c.Machine(), c.EtcdName(), config.DaemonClusters, c.Note)
 	if err == nil {
 		site.AllowNewNames, site.TrustSubject = o.allowNewNames, o.trustSubject
 		site.DryRun = c.Flags.DryRun
