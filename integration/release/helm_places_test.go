@@ -2,7 +2,9 @@ package release
 
 import (
 	"cmp"
+	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +17,6 @@ import (
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 )
 
@@ -133,8 +134,9 @@ func TestChartHostFiles(t *testing.T) {
 	}
 }
 
-// chartConfig reads the rendered steward.yaml as a pod does whose Secret has these keys.
-func chartConfig(t *testing.T, values string, keys ...string) *config.Config {
+// chartConfig reads the rendered steward.yaml as a pod does whose Secret has these keys, and returns the
+// settings.
+func chartConfig(t *testing.T, values string, keys ...string) map[string]string {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "steward.yaml")
@@ -144,12 +146,20 @@ func chartConfig(t *testing.T, values string, keys ...string) *config.Config {
 			t.Fatal(err)
 		}
 	}
-	env := func(name string) (string, bool) { return dir, name == "CREDENTIALS_DIRECTORY" }
-	cfg, err := config.Resolve(config.Options{Path: file, NoEtcd: true, LookupEnv: env})
-	if err != nil {
+	show := exec.CommandContext(t.Context(), lab.Built("steward"), "config", "show", "--config", file, "-o", "json")
+	show.Env, show.Stderr = []string{"CREDENTIALS_DIRECTORY=" + dir}, t.Output()
+	var shown struct {
+		Settings []struct{ Field, Value string }
+	}
+	out, err := show.Output()
+	if err = cmp.Or(err, json.Unmarshal(out, &shown)); err != nil {
 		t.Fatalf("%s: %v", values, err)
 	}
-	return cfg
+	settings := map[string]string{}
+	for _, s := range shown.Settings {
+		settings[s.Field] = s.Value
+	}
+	return settings
 }
 
 // TestChartVolume finds the store in every container that reads the configuration.
@@ -190,8 +200,9 @@ func TestChartAzureSecret(t *testing.T) {
 	lab.System(t)
 	cfg := chartConfig(t, inAzure+",config.copies[0].store=az://far,config.copies[0].azure.account=other",
 		"azure-key", "copy-azure-sas-token")
-	if cfg.Azure.KeyFile == "" || cfg.Copies[0].Azure.SASTokenFile == "" {
-		t.Errorf("the store has %+v, and the copy %+v", cfg.Azure, cfg.Copies[0].Azure)
+	if filepath.Base(cfg["azure.key_file"]) != "azure-key" ||
+		filepath.Base(cfg["copies[0].azure.sas_token_file"]) != "copy-azure-sas-token" {
+		t.Errorf("got %v", cfg)
 	}
 	if pod := chartPods(t, inAzure)[0]; pod.Spec.ServiceAccountName != "" || len(pod.Labels) != 2 {
 		t.Errorf("a pod with a key has an identity: %v", pod)

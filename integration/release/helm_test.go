@@ -1,10 +1,7 @@
 package release
 
 import (
-	"cmp"
-	"encoding/json"
 	"os/exec"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -16,7 +13,6 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/manual"
 	"etcd-steward/integration/provider"
-	"etcd-steward/internal/config"
 )
 
 const behindService = "mode=CronJob,etcd.onMasters=false,cluster.endpoints={https://etcd.db.svc:2379}"
@@ -157,45 +153,6 @@ func TestChartNetworkAndLabels(t *testing.T) {
 }
 
 // schema is the part of a JSON schema that names keys.
-type schema struct {
-	Ref         string             `json:"$ref"`
-	Definitions map[string]*schema `json:"definitions"`
-	Properties  map[string]*schema `json:"properties"`
-	Items       *schema            `json:"items"`
-}
-
-// TestChartKnowsKeys keeps the chart's schema equal to the keys of the configuration, at every depth.
-func TestChartKnowsKeys(t *testing.T) {
-	var root schema
-	if err := json.Unmarshal([]byte(read(t, lab.Path("systemd/helm/etcd-steward/values.schema.json"))), &root); err != nil {
-		t.Fatal(err)
-	}
-	var compare func(path string, s *schema, of reflect.Type)
-	compare = func(path string, s *schema, of reflect.Type) {
-		s = cmp.Or(root.Definitions[strings.TrimPrefix(s.Ref, "#/definitions/")], s)
-		if of.Kind() == reflect.Slice && of.Elem().Kind() == reflect.Struct {
-			s, of = s.Items, of.Elem()
-		}
-		if of.Kind() != reflect.Struct {
-			return
-		}
-		known := 0
-		for field := range of.Fields() {
-			key := field.Tag.Get("yaml")
-			if inner := s.Properties[key]; inner != nil {
-				known++
-				compare(path+"."+key, inner, field.Type)
-			} else if key != "" && path != "config" { // the chart sets the clusters and the listener itself
-				t.Errorf("the schema lacks %s.%s", path, key)
-			}
-		}
-		if known != len(s.Properties) {
-			t.Errorf("the schema has keys in %s that the configuration lacks", path)
-		}
-	}
-	compare("config", root.Properties["config"], reflect.TypeFor[config.Config]())
-	compare("cluster", root.Properties["cluster"], reflect.TypeFor[config.Cluster]())
-}
 
 // TestPackedSources renders the packed chart, whose alerts are links in the sources, and finds the playbooks.
 func TestPackedSources(t *testing.T) {

@@ -17,11 +17,11 @@ import (
 	"etcd-steward/integration/lives"
 	"etcd-steward/integration/sim/memstore"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
-// A Judge returns the findings of `steward health` about the backups. Only a package below cmd can write one.
-type Judge func(context.Context, *repo.Repo, probe.Access) ([]health.Finding, error)
+// A Judge returns the warnings and critical findings of `steward health` about the backups. Only a package
+// below cmd can write one.
+type Judge func(context.Context, *repo.Repo, probe.Access) ([]lives.Alarm, error)
 
 // A site is the world of a life. It implements lives.Site.
 type site struct {

@@ -17,7 +17,6 @@ import (
 	"etcd-steward/integration/lives"
 	"etcd-steward/integration/sim/memstore"
 	"etcd-steward/internal/fail"
-	"etcd-steward/membership/health"
 )
 
 // openRepo opens a repository as a new process does. Its requests take no time, so no daemon runs meanwhile.
@@ -157,13 +156,5 @@ func (s *site) Alarms() []lives.Alarm {
 	if err != nil {
 		all = append(all, lives.Alarm{Kind: "health", Text: err.Error()})
 	}
-	for _, f := range found {
-		if f.Severity != health.Info {
-			all = append(all, lives.Alarm{
-				Kind: string(f.Kind), Severity: fmt.Sprint(f.Severity), Text: f.Text + ": " + f.Evidence,
-				Commands: f.Commands,
-			})
-		}
-	}
-	return all
+	return append(all, found...)
 }

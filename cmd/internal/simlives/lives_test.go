@@ -4,6 +4,7 @@ package simlives
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func judge(ctx context.Context, r *repo.Repo, a probe.Access) ([]health.Finding, error) {
+func judge(ctx context.Context, r *repo.Repo, a probe.Access) (all []lives.Alarm, err error) {
 	c, err := r.Catalog(ctx)
 	if err != nil {
 		return nil, err
@@ -37,7 +38,15 @@ func judge(ctx context.Context, r *repo.Repo, a probe.Access) ([]health.Finding,
 	}
 	v, err := probe.Look(ctx, a, probe.Options{})
 	f.CompareLive(ctx, a, v)
-	return health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup}), err
+	for _, found := range health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup}) {
+		if found.Severity != health.Info {
+			all = append(all, lives.Alarm{
+				Kind: string(found.Kind), Severity: fmt.Sprint(found.Severity),
+				Text: found.Text + ": " + found.Evidence, Commands: found.Commands,
+			})
+		}
+	}
+	return all, err
 }
 
 func runner() *lives.Runner {

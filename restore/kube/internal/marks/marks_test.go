@@ -14,6 +14,9 @@ import (
 	"etcd-steward/restore/kube/kubetest"
 )
 
+// The numbers of fields in an object, and in its metadata.
+const metadataField, deletionTimeField, gracePeriodField = 1, 9, 10
+
 // unknownFields returns fields of every wire type, with numbers that no type has.
 func unknownFields(rng *rand.Rand) (b []byte) {
 	for range rng.IntN(4) {
@@ -41,8 +44,8 @@ func storedClaim(t *testing.T, seed uint64, meta *metav1.ObjectMeta) []byte {
 		t.Fatal(err)
 	}
 	message := slices.Concat(unknownFields(rng),
-		bytesField(fieldMetadata, slices.Concat(unknownFields(rng), encoded, unknownFields(rng))),
-		bytesField(2, bytesField(fieldDeletionTime, nil)), bytesField(fieldGracePeriod, nil),
+		bytesField(metadataField, slices.Concat(unknownFields(rng), encoded, unknownFields(rng))),
+		bytesField(2, bytesField(deletionTimeField, nil)), bytesField(gracePeriodField, nil),
 		unknownFields(rng))
 	return append(kubetest.Envelope("v1", "PersistentVolumeClaim", message), unknownFields(rng)...)
 }
@@ -73,7 +76,7 @@ func TestAnyValue(t *testing.T) {
 }
 
 func TestUnfaithful(t *testing.T) {
-	plain, meta := storedClaim(t, 1, &metav1.ObjectMeta{Name: "data"}), bytesField(fieldMetadata, nil)
+	plain, meta := storedClaim(t, 1, &metav1.ObjectMeta{Name: "data"}), bytesField(metadataField, nil)
 	for name, value := range map[string][]byte{
 		"empty":            nil,
 		"JSON":             []byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`),
