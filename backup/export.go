@@ -17,7 +17,6 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/fail"
@@ -53,12 +52,9 @@ type Exported struct {
 	Rebuilt *point.Rebuilt `json:"rebuilt,omitempty"`
 	// NewRevision is the file's after a bump; 0 without one.
 	NewRevision object.Revision `json:"new_revision,omitempty"`
-
-	exportedHistory `json:"-"` //nolint:unused // aside.Of reads it
+	// History says what the file has of its history.
+	History compactcopy.History `json:"-"`
 }
-
-// exportedHistory says what an exported file has of its history.
-type exportedHistory = aside.Value[compactcopy.History] //nolint:unused // aside.Of reads it
 
 // Export writes a restore point in the format of `etcdctl snapshot save`: the database followed by its
 // SHA-256, for stock etcdutl. Every byte is checked before the file gets its name, or before the first byte
@@ -143,7 +139,7 @@ func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *s
 		return nil
 	}
 	if out.NewRevision > 0 {
-		if *aside.Of(out), err = dropHistory(ctx, l, s); err != nil {
+		if out.History, err = dropHistory(ctx, l, s); err != nil {
 			return err
 		}
 		if err := bumpFile(s.File, out.NewRevision); err != nil {

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/version"
 )
@@ -25,6 +24,8 @@ type ImportOptions struct {
 	Repo *repo.Repo
 	// File is a snapshot as `etcdctl snapshot save` writes it. It may be compressed or archived.
 	File string
+	// Addition, if set, is stored in the archive of an imported directory, and File is not used.
+	Addition *Addition
 	// Unencrypted must be set if there are no recipients, and only then.
 	Recipients  []age.Recipient
 	Unencrypted bool
@@ -42,8 +43,6 @@ type ImportOptions struct {
 	SetAside func(why string)
 	// Now is time.Now, except in tests.
 	Now func() time.Time
-
-	addition //nolint:unused // aside.Of reads it
 }
 
 // Import stores a snapshot file as a backup, after checking all of it. A file that is older than the
@@ -55,8 +54,8 @@ func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 	if err := requireDecision(o.Recipients, o.Unencrypted); err != nil {
 		return nil, err
 	}
-	if a := *aside.Of(&o); a != nil {
-		return o.addToArchive(ctx, a)
+	if o.Addition != nil {
+		return o.addToArchive(ctx, o.Addition)
 	}
 	f, err := anyfile.Open(ctx, o.File, anyfile.Options{Scratch: o.Scratch, Progress: o.Progress})
 	if err != nil {

@@ -4,18 +4,21 @@ import (
 	"context"
 
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/archiving"
+	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
 )
 
-// addition is set by `steward backup create --from-dir`.
-type addition = aside.Value[*archiving.Addition] //nolint:unused // aside.Of reads it
+// An Addition is a sealed file of an imported directory, on its way into the archive.
+type Addition struct {
+	Archive *lineage.Archive
+	File    *anyfile.File
+	Facts   crondir.FileFacts
+}
 
 // addToArchive stores a file after checking all of it. The file is compared with no backup, and does not
 // claim the repository for its cluster.
-func (o *ImportOptions) addToArchive(ctx context.Context, a *archiving.Addition) (*manifest.Manifest, error) {
+func (o *ImportOptions) addToArchive(ctx context.Context, a *Addition) (*manifest.Manifest, error) {
 	full, err := checkSealed(ctx, a.File)
 	if err != nil {
 		return nil, anyfile.Wanting(err)

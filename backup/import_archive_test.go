@@ -8,9 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/archiving"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
 )
@@ -28,7 +26,7 @@ func (r *breakRig) archiveFile(days int) {
 	r.check(err)
 	o := ImportOptions{Repo: r.o.Repo, Recipients: r.o.Spool.Recipients, Scratch: r.TempDir()}
 	facts := crondir.FileFacts{Time: time.Now().AddDate(0, 0, -days), Basis: crondir.ByName}
-	*aside.Of(&o) = &archiving.Addition{Archive: a, File: f, Facts: facts}
+	o.Addition = &Addition{Archive: a, File: f, Facts: facts}
 	_, err = Import(ctx, o)
 	r.check(err)
 }

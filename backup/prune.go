@@ -14,7 +14,6 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/aside"
 )
 
 // PruneOptions choose what is kept.
@@ -231,9 +230,9 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		if err != nil && !full {
 			return err
 		}
-		how := prune.ExecuteOptions{Now: o.Now(), Unstored: full, Report: func(prune.Removed) { count() }}
-		*aside.Of(&how) = count
-		out, err := plans.Execute(ctx, p, how)
+		out, err := plans.Execute(ctx, p, prune.ExecuteOptions{
+			Now: o.Now(), Unstored: full, Report: func(prune.Removed) { count() }, ReportSegment: count,
+		})
 		res.Full = res.Full || full
 		res.addPruned(p.ID, out)
 		if err != nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -19,14 +18,11 @@ type Place struct {
 	// Flags are flags of `steward restore data-dir` that this machine's configuration lacks, such as
 	// --identity.
 	Flags string
-
-	pods //nolint:unused // aside.Of reads it
+	// Pods is nil unless the members run in pods, where steward has no master's files and units.
+	Pods *host.Pods `json:"-"`
 }
 
-// pods is nil unless the members run in pods, where steward has no master's files and units.
-type pods = aside.Value[*host.Pods] //nolint:unused // aside.Of reads it
-
-func (a *Advice) isForPods() bool { return *aside.Of(&a.origin.Place) != nil }
+func (a *Advice) isForPods() bool { return a.origin.Place.Pods != nil }
 
 // Recover returns what brings back a cluster without a quorum: starting the members that it lacks, or else
 // restoring what is left as a cluster of one.

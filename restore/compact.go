@@ -12,16 +12,12 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
 )
-
-// historyPolicy is set by steward's commands. The zero value assumes etcd's default quota.
-type historyPolicy = aside.Value[compactcopy.Policy] //nolint:unused // aside.Of reads it
 
 // A provenFile describes a db file as it was proven, before its history was dropped. HashKV covers the
 // history, so it cannot be computed from the copy. The restored directory keeps a provenFile for ReadBuilt.
@@ -40,7 +36,7 @@ func provenPath(dataDir string) string {
 
 // dropsHistory reports whether a db file of that size is replaced by a copy without history.
 func (p *Plan) dropsHistory(size int64, fromStandby bool) bool {
-	policy := *aside.Of(&p.options)
+	policy := p.options.History
 	if p.Bump == 0 && !policy.AsIfBumped {
 		return false
 	}
@@ -133,7 +129,7 @@ const smallFile = 1 << 20
 
 // noteHistory warns before a restore that keeps the history, and whose database can reach that size.
 func (p *Plan) noteHistory(size int64) {
-	if quota := aside.Of(&p.options).Quota; p.Bump == 0 && size >= quota.Bytes() {
+	if quota := p.options.History.Quota; p.Bump == 0 && size >= quota.Bytes() {
 		p.addNote("without a bump, the database keeps every write since the snapshot, and may exceed %s",
 			compactcopy.DescribeQuota(quota))
 	}
@@ -148,7 +144,7 @@ func (p *Plan) sizeNotes(size int64) (notes []string) {
 	case p.proven == nil:
 		history = compactcopy.Exact
 	}
-	quota := aside.Of(&p.options).Quota
+	quota := p.options.History.Quota
 	isGuess := p.Bump > 0 && history == compactcopy.Exact && quota == etcdconf.UnknownQuota
 	if isGuess && size > 2*p.Source.Size+smallFile {
 		notes = append(notes, fmt.Sprintf("the database (%s) keeps the standby's history, and steward has assumed %s; "+

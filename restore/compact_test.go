@@ -21,7 +21,6 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/space"
@@ -126,7 +125,7 @@ func TestSameWithoutHistory(t *testing.T) {
 		o.EndLeases.All = round%4 == 3
 		kept := restoreWithHistory(t, o)
 		o.DataDir = filepath.Join(t.TempDir(), "dropped")
-		aside.Of(&o).Quota = 1 // nothing fits well, whether or not the file has grown
+		o.History.Quota = 1 // nothing fits well, whether or not the file has grown
 		dropped := forge.Must(DataDir(ctx, o))
 		want, got := readRestored(t, kept), readRestored(t, dropped)
 		if diff := cmp.Diff(want.keys, got.keys) + cmp.Diff(want.settings, got.settings); diff != "" || got.older != 0 {
@@ -164,7 +163,7 @@ func TestWhenHistoryIsDropped(t *testing.T) {
 		{"a drill", 0, 7 * snapshot, compactcopy.Policy{AsIfBumped: true}, false, true},
 	} {
 		p := &Plan{Target: Target{Bump: c.bump, Source: Source{Size: snapshot}}}
-		*aside.Of(&p.options) = c.policy
+		p.options.History = c.policy
 		if got := p.dropsHistory(c.size, c.standby); got != c.dropped {
 			t.Errorf("%s: dropped is %v, want %v", c.name, got, c.dropped)
 		}
@@ -209,7 +208,7 @@ func TestNoRoomForTheCopy(t *testing.T) {
 	w.snapshot(t)
 	o := w.bumped(t, w.churn(t, 50, 4000))
 	o.DataDir = filepath.Join(dir, "data")
-	aside.Of(&o).Quota = 100 << 10
+	o.History.Quota = 100 << 10
 	filler := filepath.Join(dir, "filler")
 	o.step = func(step string) {
 		switch step {

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/restore/datadir"
 )
 
@@ -112,8 +113,8 @@ type Options struct {
 	Progress point.Progress
 	// CommonArgs are the flags for store, cluster and identity in the commands of the Result.
 	CommonArgs []string
-
-	historyPolicy //nolint:unused // aside.Of reads it
+	// History decides whether the history is dropped. The zero value assumes etcd's default quota.
+	History compactcopy.Policy
 
 	step func(name string) // tests: called before each step that a crash can come before
 }

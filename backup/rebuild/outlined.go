@@ -6,12 +6,8 @@ import (
 
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/logindex"
 )
-
-// question lets Stream visit the outline of a segment in its place. Package keys sets it.
-type question = aside.Value[logindex.Question] //nolint:unused // aside.Of reads it
 
 func namesOf(segs []Segment) []object.Segment {
 	names := make([]object.Segment, len(segs))

@@ -6,7 +6,7 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/progress"
 )
 
@@ -16,8 +16,8 @@ type StreamOptions struct {
 	Segments []Segment
 	// After and Last bound the events: those of the revisions After+1 to Last, none of which may be missing.
 	After, Last revision.Revision
-
-	question //nolint:unused // aside.Of reads it
+	// Question, if it has Wants, lets Stream visit the outline of a segment in its place.
+	Question logindex.Question
 }
 
 // Stream visits the events of a range of revisions, each once and in order, and all other records of the
@@ -28,7 +28,7 @@ func Stream(ctx context.Context, o StreamOptions, visit func(*changes.Record) er
 	if err != nil {
 		return err
 	}
-	q, done, total := *aside.Of(&o), 0, 0
+	q, done, total := o.Question, 0, 0
 	for _, s := range segs {
 		total += fold.Count(s.Segment)
 	}

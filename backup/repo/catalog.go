@@ -76,8 +76,9 @@ type Catalog struct {
 	Bytes            int64 // their size
 	// Latest is when the store received the newest of them, by its own clock.
 	Latest time.Time
+	// Archive has the files of `steward backup create --from-dir`. They are not in Entries.
+	Archive []Entry
 
-	archive  //nolint:unused // aside.Of reads it
 	ceilings map[object.Timeline]ceiling
 	// foldsInDoubt is set if what is plausible may depend on single members of a fold.
 	foldsInDoubt bool

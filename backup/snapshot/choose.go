@@ -16,9 +16,12 @@ import (
 	"etcd-steward/internal/sides"
 )
 
+// Access says how to reach a cluster: its Endpoints, and TLS, Username and Password if it needs them.
+type Access = probe.Access
+
 // Cluster says how to reach a cluster, and which of its members may be backed up.
 type Cluster struct {
-	probe.Access
+	Access
 	// Local restricts the choice to the first endpoint's member.
 	Local bool
 }

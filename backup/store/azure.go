@@ -13,7 +13,6 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
 	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/azure"
 )
 
 // azureStore is a prefix in a container of Azure Blob Storage.
@@ -32,7 +31,7 @@ func openAzure(at location, cfg Config) (Store, error) {
 		return nil, &Error{Op: "open", Kind: kind, Err: err, Hint: azureHint(kind)}
 	}
 	opts, err := cfg.S3.withDefaults()
-	access := *azure.In(&cfg)
+	access := cfg.Azure
 	switch {
 	case opts.ObjectLock != ObjectLock{}, opts.Encryption != Encryption{}, opts.Oldest != nil:
 		return refuse(Unsupported, errors.New("object_lock, sse and oldest versions need an s3:// store"))

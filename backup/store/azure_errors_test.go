@@ -101,7 +101,7 @@ func TestAzureOtherServers(t *testing.T) {
 			fmt.Fprint(w, "no access to ", r.URL)
 		}), mockToken)
 		if c.endpoint != "" {
-			azure.In(&cfg).Endpoint = c.endpoint
+			cfg.Azure.Endpoint = c.endpoint
 		}
 		if printed := fmt.Sprintf("%v %+v %#v", cfg, cfg, cfg); strings.Contains(printed, mockSignature) {
 			t.Errorf("the configuration prints as %s", printed)
@@ -157,7 +157,7 @@ func TestAzureRenewal(t *testing.T) {
 		text string
 		want store.Kind
 	}{{"sv=1&si", store.BadCredentials}, {"?sv=1&sig=new%2B%3D\r\n", ""}} {
-		if err := os.WriteFile(azure.In(&cfg).SASTokenFile, []byte(c.text), 0o600); err != nil {
+		if err := os.WriteFile(cfg.Azure.SASTokenFile, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Put(t.Context(), "a", src(nil), store.PutOptions{}); store.KindOf(err) != c.want {
@@ -188,7 +188,7 @@ func (m inMemory) RoundTrip(r *http.Request) (*http.Response, error) {
 func withIdentity(t *testing.T, kind, client string, failures ...int) store.Store {
 	t.Helper()
 	blobs, cfg := newMockAzure(), store.Config{URL: "az://backups"}
-	azure.In(&cfg).Settings = azure.Settings{Account: "account", Identity: kind, ClientID: client}
+	cfg.Azure.Settings = azure.Settings{Account: "account", Identity: kind, ClientID: client}
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		const tenant = "https://login.invalid/tenant"
 		switch {
@@ -213,7 +213,7 @@ func withIdentity(t *testing.T, kind, client string, failures ...int) store.Stor
 
 func TestAzureIdentities(t *testing.T) {
 	cfg := store.Config{URL: "az://backups"}
-	azure.In(&cfg).Settings = azure.Settings{Account: "account", Identity: azure.Workload, ClientID: "c"}
+	cfg.Azure.Settings = azure.Settings{Account: "account", Identity: azure.Workload, ClientID: "c"}
 	t.Setenv("AZURE_FEDERATED_TOKEN_FILE", "")
 	_ = os.Unsetenv("AZURE_FEDERATED_TOKEN_FILE")
 	_, err := store.Open(t.Context(), cfg)

@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/azure"
 )
 
 const (
@@ -57,7 +56,7 @@ func azureAt(t *testing.T, server http.Handler, secret string) store.Config {
 	running := httptest.NewServer(server)
 	t.Cleanup(running.Close)
 	cfg := store.Config{URL: "az://backups/prod", S3: store.S3Options{BackoffMax: time.Millisecond}}
-	o, file := azure.In(&cfg), filepath.Join(t.TempDir(), "secret")
+	o, file := &cfg.Azure, filepath.Join(t.TempDir(), "secret")
 	o.Account, o.Endpoint, o.Secret = "account", running.URL, &secret
 	if o.KeyFile = file; strings.Contains(secret, "sig=") {
 		o.KeyFile, o.SASTokenFile = "", file

@@ -12,12 +12,11 @@ import (
 	"etcd-steward/backup/store/faults"
 	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/azure"
 )
 
 func onAzurite(t *testing.T, server *lab.Azurite, token string) store.Config {
 	cfg := server.StoreConfig(t.Name())
-	if o := azure.In(&cfg); token != "" {
+	if o := &cfg.Azure; token != "" {
 		o.KeyFile, o.SASTokenFile, o.Secret = "", t.TempDir()+"/none", &token
 	}
 	return cfg
@@ -60,7 +59,7 @@ func TestAzuriteRefusals(t *testing.T) {
 		t.Errorf("Probe: got %q", got)
 	}
 	wrongKey, missing := onAzurite(t, server, ""), onAzurite(t, server, "")
-	azure.In(&wrongKey).Secret, azure.In(&wrongKey).KeyFile, missing.URL = &mockKey, t.TempDir(), "az://missing"
+	wrongKey.Azure.Secret, wrongKey.Azure.KeyFile, missing.URL = &mockKey, t.TempDir(), "az://missing"
 	for _, c := range []struct {
 		cfg        store.Config
 		kind       store.Kind

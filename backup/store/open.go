@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/store/pace"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/azure"
 )
 
@@ -19,12 +18,9 @@ type Config struct {
 	// configuration can give access to az://container/prefix.
 	URL    string
 	S3     S3Options
+	Azure  azure.Options // for az:// URLs
 	Limits pace.Limits
-
-	azureOptions //nolint:unused // see azure.In
 }
-
-type azureOptions = aside.Value[azure.Options] //nolint:unused // likewise
 
 // S3Options are for s3:// URLs; the zero value is AWS with the SDK's own credential chain (environment,
 // shared profile, web identity, instance role) and region.
@@ -33,6 +29,7 @@ type S3Options struct {
 	Region    string // "" means the SDK's chain, then us-east-1; an Endpoint's refusal corrects both
 	PathStyle *bool  // endpoint/bucket/key instead of bucket.endpoint/key; nil means if Endpoint is set
 	CAFile    string // PEM; replaces the system's authorities for this store
+	InlineCA  []byte // the same as text, which applies without a CAFile
 
 	Profile         string // of the shared AWS config files
 	AccessKeyID     string // static credentials, if set
@@ -58,12 +55,7 @@ type S3Options struct {
 
 	// Transport wraps the HTTP transport, if set. Tests inject faults with it.
 	Transport func(http.RoundTripper) http.RoundTripper
-
-	inlineCA //nolint:unused // see aside.Of
 }
-
-// inlineCA is the PEM text of a recovery card, which applies without a CAFile.
-type inlineCA = aside.Value[[]byte] //nolint:unused // likewise
 
 // KeyFiles are the paths of files with one line each. They are read again if the store refuses a request.
 type KeyFiles struct{ AccessKeyID, SecretAccessKey, SessionToken string }

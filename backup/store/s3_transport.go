@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/store/pace"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/input"
 )
 
@@ -48,7 +47,7 @@ func newConnections(opts S3Options, limits pace.Limits) (http.RoundTripper, erro
 		WriteBufferSize:    64 << 10,
 		ReadBufferSize:     64 << 10,
 	}
-	pem := *aside.Of(&opts)
+	pem := opts.InlineCA
 	if opts.CAFile != "" {
 		var err error
 		if pem, err = input.ReadFile(opts.CAFile, input.MaxFile); err != nil {

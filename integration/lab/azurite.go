@@ -107,7 +107,7 @@ func (a *Azurite) Token(t T, permissions string, until time.Time) string {
 // StoreConfig returns the configuration of a prefix in the container, with the account's key.
 func (a *Azurite) StoreConfig(prefix string) store.Config {
 	cfg := store.Config{URL: "az://" + a.Container + "/" + prefix}
-	*azure.In(&cfg) = azure.Options{
+	cfg.Azure = azure.Options{
 		Settings: azure.Settings{Account: a.Account, Endpoint: a.Endpoint, KeyFile: a.KeyFile},
 		Secret:   &a.Key,
 	}

@@ -114,7 +114,7 @@ func (c *Config) azureConfig(url string, a Azure, at string) (store.Config, erro
 		}
 		o.Secret = &secret
 	}
-	*azure.In(&sc) = o
+	sc.Azure = o
 	return sc, nil
 }
 

@@ -84,7 +84,7 @@ func TestAzureLogins(t *testing.T) {
 			t.Fatal(err)
 		}
 		sc, err := cfg.StoreConfig()
-		o := azure.In(&sc)
+		o := &sc.Azure
 		got := o.Account + " " + o.Identity + o.ClientID
 		if o.Secret != nil {
 			got += *o.Secret
@@ -104,7 +104,7 @@ func TestAzureSecretOfAnotherMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sc, err := cfg.StoreConfig(); err != nil || *azure.In(&sc).Secret != accountKey {
+	if sc, err := cfg.StoreConfig(); err != nil || *sc.Azure.Secret != accountKey {
 		t.Errorf("the store lacks the secret: %v", err)
 	}
 	if _, err := cfg.Copies[0].StoreConfig(); err == nil {

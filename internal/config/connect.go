@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -31,7 +30,7 @@ func (c *Config) StoreConfig() (store.Config, error) {
 	}
 	sc, err := c.storeConfig(c.Store, c.S3, c.Azure, "")
 	if c.copyInUse == "" {
-		*aside.Of(&sc.S3) = c.card.StoreCA
+		sc.S3.InlineCA = c.card.StoreCA
 	}
 	if c.oldest {
 		sc.S3.Oldest = isWrittenOnce

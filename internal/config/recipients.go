@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/azure"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -78,7 +77,7 @@ func (c *Config) Recipients() ([]age.Recipient, error) {
 func (c *Config) RecipientsIn(to store.Config) ([]age.Recipient, error) {
 	at := storePlace{to.URL, to.S3.Endpoint}
 	if ability.OfURL(to.URL).Settings == ability.Azure {
-		at.server = azure.In(&to).ServiceURL()
+		at.server = to.Azure.ServiceURL()
 	}
 	return c.checkedRecipients(c.isConfigured(at))
 }

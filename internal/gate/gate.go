@@ -16,7 +16,7 @@ import (
 type Gate struct {
 	Rule     string // what must hold
 	Evidence string // what was seen instead
-	Safe     string // what makes it hold; a string, since package maintain has released it
+	Safe     string // what makes it hold
 	Force    bool   // an operator may override it with a reason
 	Member   uint64 // that it is about; 0: the cluster
 	Fix      Fix    // the change of members that makes it hold; 0: Safe says it all

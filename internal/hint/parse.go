@@ -3,8 +3,6 @@ package hint
 import (
 	"regexp"
 	"strings"
-
-	"etcd-steward/internal/aside"
 )
 
 // wordPattern is a word as [Command.String] prints it. A final comma or colon is prose.
@@ -17,8 +15,8 @@ var (
 	unquote = strings.NewReplacer(`'\''`, "'", "'", "")
 )
 
-// Parse finds the steward commands in advice that has passed through a string of a released API. A command
-// stands between punctuation, as in "then: steward health; ...". The result prints as the same string.
+// Parse finds the steward commands in advice that has passed through a string. A command stands between
+// punctuation, as in "then: steward health; ...". The result prints as the same string.
 func Parse(advice string) (t Text) {
 	for {
 		at := printedCommand.FindStringSubmatchIndex(advice)
@@ -49,10 +47,9 @@ func (t Text) Parsed() (out Text) {
 	return out
 }
 
-// Behind returns the advice that a released struct carries beside its string. If the struct was stored, or
-// the string has been changed, it parses that.
-func Behind(c aside.Carrier[Text], advice string) Text {
-	kept := *aside.Of(c)
+// Behind returns the advice that a struct has kept beside its string. If the struct was stored, or the string
+// has been changed, it parses that.
+func Behind(kept Text, advice string) Text {
 	if kept.String() != advice {
 		return Parse(advice)
 	}
@@ -60,7 +57,7 @@ func Behind(c aside.Carrier[Text], advice string) Text {
 }
 
 // untold matches what seems to be a command in a plain string, up to the end of its clause. It serves
-// released tables and stored text. New advice has its commands in braces, and needs no entry here.
+// tables of strings and stored text. Other advice has its commands in braces, and needs no entry here.
 var untold = regexp.MustCompile(`(?m)(?:(?:^|[ (])(steward|[a-z-]+ctl|k0s|k3s|kops|rke2)|` +
 	`(?:^ *|[:;,] +|\()(cp|etcdutl|fio|helm|kubeadm|mv|oc|openssl|[a-z]+ -[a-zA-Z]+(?:\.[\w-]+)?))` +
 	` (?:'[^'\n]*'|"[^"\n]*"|[,:;] -|[,:;]\S|[^,:;\n])+`)

@@ -3,8 +3,6 @@ package hint
 import (
 	"slices"
 	"testing"
-
-	"etcd-steward/internal/aside"
 )
 
 func TestSteps(t *testing.T) {
@@ -50,10 +48,8 @@ func TestWhole(t *testing.T) {
 }
 
 func TestBehind(t *testing.T) {
-	var released struct{ aside.Value[Text] }
-	*aside.Of(&released) = F("{df -h}")
 	for text, want := range map[string]string{"df -h": "df -h", "changed: steward health": "steward health"} {
-		if got := Behind(&released, text).Lines(); !slices.Equal(got, []string{want}) {
+		if got := Behind(F("{df -h}"), text).Lines(); !slices.Equal(got, []string{want}) {
 			t.Errorf("behind %q is %q", text, got)
 		}
 	}

@@ -1,5 +1,5 @@
 // Package progress lets long work report to the command that has started the work, through its context. The
-// released functions in between have no parameter for that.
+// functions in between have no parameter for that.
 package progress
 
 import "context"

@@ -1,5 +1,5 @@
 // Package trait says how a kind of finding is treated. The rows are in membership/health/kinds.go. stewardd
-// reads them here, so that they are no part of the released API.
+// reads them here.
 package trait
 
 // A Set is made of the constants below.

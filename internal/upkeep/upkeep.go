@@ -1,4 +1,4 @@
-// Package upkeep has the facts about a repository that health.Backup carries beside its released fields.
+// Package upkeep has facts about a repository for health.Backup.
 package upkeep
 
 import "etcd-steward/internal/plan"

@@ -121,7 +121,7 @@ func (j *job) exited(ctx context.Context) (failed bool, why error) {
 	if f := l.Control.FailureSince(ctx, e, l.Plan.Made.Add(-skewMax)); f != nil {
 		return failed || j.failsAgain(f), f.Err
 	}
-	if line := l.lastLogLine(ctx); line != "" { // a control need not have a Diagnoser
+	if line := l.lastLogLine(ctx); line != "" { // a control need not have Diagnose
 		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
 	}
 	return failed, fmt.Errorf("%s has no process", e.Name)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/config/credential"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/upkeep"
@@ -121,14 +120,9 @@ type Backup struct {
 	Daemons []Daemon
 	Kits    []string
 
-	upkeepFacts //nolint:unused // aside.Of reads it
-}
-
-type upkeepFacts = aside.Value[backupFacts] //nolint:unused // aside.Of reads it
-
-//nolint:unused // aside.Of reads it
-type backupFacts struct {
-	upkeep.Facts
+	// Upkeep has the repository's open plan, and what its daemons prune by and send.
+	Upkeep upkeep.Facts
+	// Credentials are those of the configured stores.
 	Credentials credential.Facts
 }
 

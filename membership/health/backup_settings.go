@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/upkeep"
 	"etcd-steward/membership/pki/check"
@@ -14,7 +13,7 @@ import (
 
 // judgeSettings reports settings that belong to the cluster, and that machines have changed for themselves.
 func (b backupJudge) judgeSettings() {
-	facts := aside.Of(&b.Backup)
+	facts := &b.Upkeep
 	if len(facts.Policies) > 1 {
 		b.add(Warning, "retention-differs", 0, draft{
 			Text:     "machines prune by different policies: each rule has the largest of their values",
@@ -41,7 +40,7 @@ func (b backupJudge) judgeSettings() {
 
 // judgeSenders leaves out the masters that publish nothing, of which it cannot tell.
 func (b backupJudge) judgeSenders() {
-	all := slices.Clone(aside.Of(&b.Backup).Senders)
+	all := slices.Clone(b.Upkeep.Senders)
 	// Members can be named unlike their hosts. So a host counts as removed only if each member has another.
 	hosts, names := hostsOf(all), b.memberNames()
 	if len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !hasHost(hosts, n) }) {
@@ -86,7 +85,7 @@ func hostsOf(all []upkeep.Sender) (hosts []string) {
 // judgeCredentials gives a token the periods of a certificate. A token is never critical: `steward recover`
 // would not call the cluster whole, and the end of the backups has findings of its own.
 func (b backupJudge) judgeCredentials() {
-	facts := aside.Of(&b.Backup).Credentials
+	facts := b.Credentials
 	if len(facts.Unused) > 0 {
 		b.add(Info, "credential-unused", 0, draft{
 			Text: "the configuration has no use for some credentials", Evidence: strings.Join(facts.Unused, ", "),

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/config/credential"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -338,9 +337,9 @@ var backupCases = []judgeCase{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},
-	{"one policy", func(in *Input) { aside.Of(in.Backup).Policies = []string{"m1, m2: daily 7"} }, nil},
+	{"one policy", func(in *Input) { in.Backup.Upkeep.Policies = []string{"m1, m2: daily 7"} }, nil},
 	{
-		"two policies", func(in *Input) { aside.Of(in.Backup).Policies = []string{"m1: daily 90", "m2: daily 7"} },
+		"two policies", func(in *Input) { in.Backup.Upkeep.Policies = []string{"m1: daily 90", "m2: daily 7"} },
 		[]finding{{Warning, "retention-differs", "", "m1: daily 90; m2: daily 7", "same retention"}},
 	},
 	{"all masters notify", senders(sender{Host: "m1", Notifies: true}, sender{Host: "m2", Notifies: true}), nil},
@@ -364,27 +363,27 @@ var backupCases = []judgeCase{
 	{"a token for 14 days", withToken("", 14*day), []finding{{Warning, "token-expires", "", "until", "in /token"}}},
 	{"a copy's old token", withToken("a", -day), []finding{{Warning, "token-expires", "", "until", "in /token"}}},
 	{
-		"an unused credential", func(in *Input) { aside.Of(in.Backup).Credentials.Unused = []string{"copy-ca"} },
+		"an unused credential", func(in *Input) { in.Backup.Credentials.Unused = []string{"copy-ca"} },
 		[]finding{{Info, "credential-unused", "", "copy-ca", "remove"}},
 	},
 }
 
 func withToken(ofCopy string, left time.Duration) func(*Input) {
 	return func(in *Input) {
-		aside.Of(in.Backup).Credentials.Tokens = []credential.Token{{Copy: ofCopy, File: "/token", End: now.Add(left)}}
+		in.Backup.Credentials.Tokens = []credential.Token{{Copy: ofCopy, File: "/token", End: now.Add(left)}}
 	}
 }
 
 func renamed(needsSetup bool) func(*Input) {
 	return func(in *Input) {
-		aside.Of(in.Backup).Rename = &upkeep.Rename{Name: "main", Repository: "s3://b/main", NeedsSetup: needsSetup}
+		in.Backup.Upkeep.Rename = &upkeep.Rename{Name: "main", Repository: "s3://b/main", NeedsSetup: needsSetup}
 	}
 }
 
 // withPlan adds an open plan that was made a day ago, and has last changed some time ago.
 func withPlan(kind string, idle time.Duration) func(*Input) {
 	return func(in *Input) {
-		aside.Of(in.Backup).Plan = &plan.Status{
+		in.Backup.Upkeep.Plan = &plan.Status{
 			ID: kind + "-0123456789abcdef", Kind: kind, Title: "change it", Phase: plan.Open,
 			Made: now.Add(-24 * time.Hour), Changed: now.Add(-idle),
 		}
@@ -394,5 +393,5 @@ func withPlan(kind string, idle time.Duration) func(*Input) {
 type sender = upkeep.Sender
 
 func senders(all ...sender) func(*Input) {
-	return func(in *Input) { aside.Of(in.Backup).Senders = all }
+	return func(in *Input) { in.Backup.Upkeep.Senders = all }
 }

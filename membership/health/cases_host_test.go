@@ -3,7 +3,6 @@ package health
 import (
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -50,14 +49,14 @@ var hostCases = []judgeCase{
 	{
 		"earlier data",
 		func(in *Input) {
-			*aside.Of(in) = host.Examined{Doubt: "etcd.bak has data", DoubtNext: hint.Plain("bring it back")}
+			in.Examined = host.Examined{Doubt: "etcd.bak has data", DoubtNext: hint.Plain("bring it back")}
 		},
 		[]finding{{Critical, "began-empty", "", "etcd.bak", "bring it back"}},
 	},
 	{
 		"an etcd that keeps ending",
 		func(in *Input) {
-			aside.Of(in).Faults = []host.Fault{
+			in.Examined.Faults = []host.Fault{
 				{Member: "m1", Text: "it has ended twice", Evidence: "exit code 137", Next: hint.Plain("raise the limit")},
 			}
 		},
@@ -66,7 +65,7 @@ var hostCases = []judgeCase{
 	{
 		"a crashing API server",
 		func(in *Input) {
-			aside.Of(in).ControlPlane = &host.Fault{Text: "it crashes", Evidence: "no file", Next: hint.Plain("mount it")}
+			in.Examined.ControlPlane = &host.Fault{Text: "it crashes", Evidence: "no file", Next: hint.Plain("mount it")}
 		},
 		[]finding{{Warning, "control-plane", "", "no file", "mount it"}},
 	},

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -47,7 +46,7 @@ func (j *judge) slowSyncs(a *probe.Answer) {
 	before := j.History.metrics(a.MemberID, j.Now.Add(-recently))
 	isOwn := func(f host.Fault) bool { return f.IsSlowDisk && f.Member == j.name(a.MemberID) }
 	isUndated := before.Started.IsZero() && j.Now.Sub(a.Metrics.Started) > recently
-	if isUndated || slices.ContainsFunc(aside.Of(&j.Input).Faults, isOwn) {
+	if isUndated || slices.ContainsFunc(j.Examined.Faults, isOwn) {
 		return
 	}
 	h := a.Metrics.Fsync.Since(before.Fsync)

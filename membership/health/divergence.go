@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -162,7 +161,7 @@ func (j *judge) surplus() {
 
 // beganEmpty judges the signs of earlier data on this machine.
 func (j *judge) beganEmpty() {
-	if here := aside.Of(&j.Input); here.Doubt != "" {
+	if here := &j.Examined; here.Doubt != "" {
 		j.add(Critical, "began-empty", 0, draft{
 			Text: "the cluster began empty in place of other data", Evidence: here.Doubt, Next: here.DoubtNext,
 		})

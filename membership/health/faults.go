@@ -1,10 +1,6 @@
 package health
 
-import (
-	"slices"
-
-	"etcd-steward/internal/aside"
-)
+import "slices"
 
 // symptoms are the findings that a fault of one etcd can explain.
 var symptoms = []Kind{
@@ -15,7 +11,7 @@ var symptoms = []Kind{
 // faults judges what this machine shows about its own etcd. The fault that leads takes the severity of its
 // symptoms, and gives them its remedy.
 func (j *judge) faults() {
-	for _, fault := range aside.Of(&j.Input).Faults {
+	for _, fault := range j.Examined.Faults {
 		severity, kind := Warning, Kind("member-fault")
 		d := draft{Member: fault.Member, Text: fault.Text, Evidence: fault.Evidence, Next: fault.Next}
 		if fault.IsSlowDisk {
@@ -32,7 +28,7 @@ func (j *judge) faults() {
 		}
 		j.add(severity, kind, 0, d)
 	}
-	if f := aside.Of(&j.Input).ControlPlane; f != nil {
+	if f := j.Examined.ControlPlane; f != nil {
 		j.add(Warning, "control-plane", 0, draft{Text: f.Text, Evidence: f.Evidence, Next: f.Next})
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -78,22 +77,17 @@ type Finding struct {
 	NotReady string `json:"-"`
 	// Cause is "" unless other findings can have the same.
 	Cause Cause `json:"-"`
+	// Remedy is Next with its structure, which a stored finding has lost. Read it with [hint.Behind].
+	Remedy hint.Text `json:"-"`
 
-	check  string // that must see the members to refute it; "" if none does
-	remedy        //nolint:unused // aside.Of reads it
+	check string // that must see the members to refute it; "" if none does
 }
-
-// remedy is Next with its structure, for [hint.Behind].
-type remedy = aside.Value[hint.Text] //nolint:unused // aside.Of reads it
 
 func (f *Finding) advise(next hint.Text) {
 	f.Next = next.String()
 	f.Commands = commandLines(next)
-	*aside.Of(f) = next
+	f.Remedy = next
 }
-
-// unread has what only root can find out on this machine, and what could not be read there.
-type unread = aside.Value[host.Examined] //nolint:unused // aside.Of reads it
 
 // Input is what Judge judges.
 type Input struct {
@@ -136,8 +130,8 @@ type Input struct {
 	Place membership.Place
 	// LedSince is how long ago the leader changed; 0: unknown.
 	LedSince time.Duration
-
-	unread //nolint:unused // aside.Of reads it
+	// Examined has what only root can find out on this machine, and what could not be read there.
+	Examined host.Examined
 }
 
 // Judge returns what is wrong, the worst first.

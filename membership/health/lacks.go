@@ -5,7 +5,6 @@ import (
 
 	"github.com/coreos/go-semver/semver"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/probe"
 )
 
@@ -93,7 +92,7 @@ func (j *judge) lacksV2() string {
 }
 
 func (j *judge) lacksFiles() string {
-	files := aside.Of(&j.Input).Unread
+	files := j.Examined.Unread
 	if len(files) == 0 {
 		return ""
 	}
@@ -108,7 +107,7 @@ func (j *judge) lacksBackups() string {
 		return "no store is configured"
 	case b.Err != nil:
 		return "the store cannot be read"
-	case aside.Of(b).Plan != nil && aside.Of(b).Plan.Phase == "":
+	case b.Upkeep.Plan != nil && b.Upkeep.Plan.Phase == "":
 		return "whether a plan is open cannot be read"
 	}
 	return ""

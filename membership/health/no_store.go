@@ -12,7 +12,7 @@ import (
 // withoutStore adapts advice to a machine without a store. A new machine then joins by itself, and a restore
 // takes a file. Setup comes only before the steps that cannot do without it.
 func (j *judge) withoutStore(advice hint.Text) hint.Text {
-	next := advice.Parsed() // membership gives its advice as released strings
+	next := advice.Parsed() // membership gives its advice as strings
 	var all []hint.Step
 	ready := next.Has("setup")
 	for _, step := range next.Steps() {

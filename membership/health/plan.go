@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 )
@@ -15,7 +14,7 @@ const planStall = 15 * time.Minute
 
 // judgePlan measures up to the reading of the store, since the plan may have advanced after it.
 func (b backupJudge) judgePlan() {
-	p := aside.Of(&b.Backup).Plan
+	p := b.Upkeep.Plan
 	if p == nil || p.Phase == "" {
 		return
 	}

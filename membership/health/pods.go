@@ -6,14 +6,13 @@ import (
 	"maps"
 	"slices"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
 
 // pods returns nil unless the members run in pods.
-func (j *judge) pods() *host.Pods { return *aside.Of(&j.Place) }
+func (j *judge) pods() *host.Pods { return j.Place.Pods }
 
 // adviceInPods returns the advice for members that run in pods; empty where that for masters holds. None
 // deletes a volume, which may be the only one of its history: `steward recover` renames data, and asks first.
@@ -69,7 +68,7 @@ func (j *judge) adviceInPods(k Kind, id uint64) hint.Text {
 	case "backup-not-configured", "key-untrusted", "example-keys", "keys-unpinned", "retention-differs":
 		return hint.Plain("correct steward.yaml in the Secret (docs/operate/pods.md), and restart stewardd")
 	case "cluster-renamed":
-		return hint.F("the earlier backups: {steward backup list --cluster %s}", aside.Of(j.Backup).Rename.Name)
+		return hint.F("the earlier backups: {steward backup list --cluster %s}", j.Backup.Upkeep.Rename.Name)
 	case "force-new-cluster":
 		return hint.Plain("remove force-new-cluster from etcd's settings, and restart its container")
 	case "kit-none", "kit-ca-keys", "installer-ca-key", "restore-refused", "etcd-unprotected":

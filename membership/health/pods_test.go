@@ -8,14 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
 
 func inPods(in Input, pods host.Pods) Input {
 	in.Owner = nil // a distribution runs etcd on its masters
-	*aside.Of(&in.Place) = &pods
+	in.Place.Pods = &pods
 	return in
 }
 

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 )
@@ -35,7 +34,7 @@ func (j *judge) setAside() {
 	obstacle := j.whyKeep()
 	for _, s := range keptSorts {
 		var lines, due []string
-		for _, k := range aside.Of(&j.Input).Kept {
+		for _, k := range j.Examined.Kept {
 			if k.Sort != s.sort || k.Sort == host.Leftover && j.Now.Sub(k.Since) < abandonedAfter {
 				continue
 			}
@@ -69,7 +68,7 @@ func (j *judge) setAside() {
 func (j *judge) whyKeep() string {
 	b := j.Backup
 	switch {
-	case aside.Of(&j.Input).MayHavePlan || b == nil || b.Err != nil || aside.Of(b).Plan != nil:
+	case j.Examined.MayHavePlan || b == nil || b.Err != nil || b.Upkeep.Plan != nil:
 		return "no plan can be unfinished"
 	case j.View == nil || len(j.View.Answering()) == 0 ||
 		slices.ContainsFunc(j.found, func(f Finding) bool { return f.Severity == Critical }):

@@ -7,22 +7,21 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 )
 
 func keeping(in *Input, sort host.KeptSort, age time.Duration) {
-	aside.Of(in).Kept = []host.Kept{{Sort: sort, Path: "/kept", Since: now.Add(-age)}}
+	in.Examined.Kept = []host.Kept{{Sort: sort, Path: "/kept", Since: now.Add(-age)}}
 }
 
 // TestWhenSetAsideCanGo wants a command to remove only what nothing is known or suspected to need.
 func TestWhenSetAsideCanGo(t *testing.T) {
 	doubts := map[string]func(*Input){
 		"":                  func(*Input) {},
-		"a plan":            func(in *Input) { aside.Of(in.Backup).Plan = &plan.Status{Phase: plan.Open} },
-		"an unread plan":    func(in *Input) { aside.Of(in.Backup).Plan = &plan.Status{} },
-		"a local plan":      func(in *Input) { aside.Of(in).MayHavePlan = true },
+		"a plan":            func(in *Input) { in.Backup.Upkeep.Plan = &plan.Status{Phase: plan.Open} },
+		"an unread plan":    func(in *Input) { in.Backup.Upkeep.Plan = &plan.Status{} },
+		"a local plan":      func(in *Input) { in.Examined.MayHavePlan = true },
 		"an unread store":   func(in *Input) { in.Backup.Err = errors.New("away") },
 		"no quorum":         func(in *Input) { in.View = leaderless(lost(in.View, 2, 3)) },
 		"no member answers": func(in *Input) { in.View = lost(in.View, 1, 2, 3) },

@@ -88,7 +88,7 @@ func (j *judge) uniteUnstored() {
 			j.found[i].Cause = CauseUnstored
 		}
 		if f.Kind == "daemon-none" && f.Severity > Info && isLag(j.found[lead]) {
-			j.found[lead].advise(hint.Behind(&f, f.Next))
+			j.found[lead].advise(hint.Behind(f.Remedy, f.Next))
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -85,7 +84,7 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string, 
 		// The cluster may have backups by now. This member of it has never run.
 		AllowSameClusterID: j.isLate(j.Step.Party),
 	}
-	aside.Of(&o).Quota = j.etcd.Settings.Quota()
+	o.History.Quota = j.etcd.Settings.Quota()
 	return restore.Prepare(ctx, o)
 }
 

@@ -54,8 +54,8 @@ type Directory struct {
 	Unused []string `json:"unused_snapshots,omitempty"`
 	// Archived means that it is a file. It proves nothing, since the member's last state may be newer.
 	Archived bool `json:"archived,omitempty"`
-
-	v2Keys //nolint:unused // aside.Of reads it
+	// V2Keys reports that it has keys of the v2 API, or had some within the span of its log.
+	V2Keys bool `json:"-"`
 
 	files
 	reconfigured uint64 // the index of the last change of members

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -132,7 +131,7 @@ func (r Result) Print(page *term.Page) {
 		page.Line("")
 		printWarning(page, "Note: ", "%s.", r.Missing)
 	}
-	if len(r.Ranked) > 0 && *aside.Of(r.Best()) {
+	if len(r.Ranked) > 0 && r.Best().V2Keys {
 		page.Line("")
 		printWarning(page, term.Loud, "the snapshot lacks the KEYS OF THE v2 API in %s.", r.Best().Path)
 	}

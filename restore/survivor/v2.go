@@ -10,7 +10,6 @@ import (
 	"github.com/coreos/go-semver/semver"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
@@ -90,12 +89,9 @@ func (c *v2Content) addNewestSnapshot(dir string) {
 	}
 }
 
-// v2Keys reports that a directory has keys of the v2 API, or had some within the span of its log.
-type v2Keys = aside.Value[bool] //nolint:unused // aside.Of reads it
-
 func (d *Directory) findV2Keys(ofLog v2Content) {
 	ofLog.addNewestSnapshot(d.snap())
-	*aside.Of(d) = ofLog.keys
+	d.V2Keys = ofLog.keys
 }
 
 // refuseV2 refuses a source without v3 keys whose keys are those of the v2 API: it would restore as an empty

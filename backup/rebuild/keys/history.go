@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/logindex"
 )
 
@@ -135,7 +134,7 @@ func (h *historian) readLog(ctx context.Context) error {
 		after = min(after, rev) // if the file ends before the first segment, Stream reports the hole
 	}
 	log := rebuild.StreamOptions{Segments: h.opts.Segments, After: after, Last: h.opts.Last}
-	*aside.Of(&log) = logindex.Question{Wants: h.keys.Has}
+	log.Question = logindex.Question{Wants: h.keys.Has}
 	return rebuild.Stream(ctx, log, h.add)
 }
 

@@ -19,7 +19,6 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/backup/seam"
 )
@@ -132,7 +131,7 @@ func (s *pass) read(ctx context.Context, p Point, first bool) error {
 	}
 	var events seam.Succession
 	log := rebuild.StreamOptions{Segments: p.Segments, After: rev, Last: p.Revision}
-	*aside.Of(&log) = logindex.Question{Wants: s.Has, At: p.Revision}
+	log.Question = logindex.Question{Wants: s.Has, At: p.Revision}
 	err = rebuild.Stream(ctx, log, func(r *changes.Record) error {
 		if r.Kind != changes.KindEvent {
 			return nil

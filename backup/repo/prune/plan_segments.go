@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/aside"
 )
 
 // SegmentsRemoved is the result of a plan for its segments.
@@ -100,7 +99,7 @@ func (ps Plans) removeKeys(ctx context.Context, keys []string, o ExecuteOptions)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, res)
-			if report := *aside.Of(&o); report != nil {
+			if report := o.ReportSegment; report != nil {
 				report()
 			}
 			return nil

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/objectlock"
 	"etcd-steward/internal/fail"
@@ -28,14 +27,11 @@ type ExecuteOptions struct {
 	BegunOnly bool
 	// Report is called after each removal, if set.
 	Report func(Removed)
+	// ReportSegment, if set, is called after each segment, by one goroutine at a time.
+	ReportSegment func()
 	// Unstored executes a plan that did not fit into a full store. It is stored afterwards, if possible.
 	Unstored bool
-
-	segmentReport //nolint:unused // aside.Of reads it
 }
-
-// segmentReport is called after each segment, by one goroutine at a time.
-type segmentReport = aside.Value[func()] //nolint:unused // aside.Of reads it
 
 // Removed is the result of one removal.
 type Removed struct {

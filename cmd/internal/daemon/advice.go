@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
 	"etcd-steward/membership/health"
@@ -40,7 +39,7 @@ func (h *healthState) lostEtcd() bool {
 // noteSurroundings follows a survey.
 func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) {
 	s := surroundings{hasEtcd: w.machine != nil && len(w.machine.Etcds) > 0}
-	s.inPods = *aside.Of(&in.Place) != nil
+	s.inPods = in.Place.Pods != nil
 	s.hadEtcd = s.hasEtcd || w.state.lastSurroundings().hadEtcd
 	if w.machine != nil {
 		s.use = incident.UseOfRecover(in, found)

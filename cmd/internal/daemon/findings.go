@@ -9,7 +9,6 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/aside"
 	"etcd-steward/membership/health"
 )
 
@@ -32,7 +31,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 		}
 		b.MaxAge, b.Spooled = cmp.Or(c.maxAge, b.MaxAge), "" // the recorder reports its own lag
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)
-		aside.Of(&b).Plan, b.Outage = open, outage
+		b.Upkeep.Plan, b.Outage = open, outage
 		in.Backup = &b
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.copies)) {

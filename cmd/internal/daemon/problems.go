@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/daemon/notify"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
@@ -50,7 +49,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	c.mu.Lock()
 	running, failure := c.jobs["snapshot"].progress(now)
 	_, defragFailure := c.jobs["defrag"].progress(now)
-	maxAge, isUnreachable, inPods := c.maxAge, c.storeErr != nil, *aside.Of(&c.place) != nil
+	maxAge, isUnreachable, inPods := c.maxAge, c.storeErr != nil, c.place.Pods != nil
 	c.mu.Unlock()
 	read, found, h := c.storeWorks(), c.backupFindings(now), c.watched()
 	if isUnreachable && maxAge > 0 { // no finding can tell the age of the backups, but their alert fires

@@ -3,7 +3,6 @@ package incident
 import (
 	"cmp"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/trait"
@@ -36,7 +35,7 @@ func UseOfRecover(in health.Input, findings []health.Finding) Use {
 // FirstAdvice returns what a person should do first about a finding: command, which is the caller's way to
 // say `steward recover`, or else the finding's own advice. health, the status page and messages all show it.
 func FirstAdvice(f health.Finding, use Use, command hint.Text) hint.Text {
-	own := hint.Behind(&f, f.Next)
+	own := hint.Behind(f.Remedy, f.Next)
 	switch {
 	case f.Severity == health.Info:
 	case f.Kind == health.NoAnswer && f.Cause == health.CauseObstacle && !Covers("", own):
@@ -61,7 +60,7 @@ func Covers(kind health.Kind, advice hint.Text) bool {
 // Applies reports whether a checkup is of a cluster that `steward recover` may change.
 func Applies(in health.Input) bool {
 	return in.View != nil && !in.View.Unasked && in.Owner == nil && in.Unrestorable == nil &&
-		len(in.Forced) == 0 && *aside.Of(&in.Place) == nil // in pods, each finding names the member
+		len(in.Forced) == 0 && in.Place.Pods == nil // in pods, each finding names the member
 }
 
 // Helps reports whether `steward recover` has something to do or to ask, as far as a survey can tell. A

@@ -1,12 +1,10 @@
 // Package azure has the settings of a store in Azure Blob Storage, and reads its secrets. The store itself is
-// in backup/store, whose exported names are promises.
+// in backup/store.
 package azure
 
 import (
 	"cmp"
 	"strings"
-
-	"etcd-steward/internal/aside"
 )
 
 // The values of Settings.Identity.
@@ -39,6 +37,3 @@ type Options struct {
 	// Secret is the result of ReadSecret. Package fmt prints no value behind a pointer in a struct.
 	Secret *string
 }
-
-// In returns the place of the options in a *store.Config.
-func In(cfg aside.Carrier[Options]) *Options { return aside.Of(cfg) }

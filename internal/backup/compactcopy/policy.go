@@ -7,7 +7,7 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// A Policy is what a restore needs to know beside its released options, to decide about the history.
+// A Policy is what a restore needs to know to decide about the history.
 type Policy struct {
 	// Quota is that of the etcd which will run on the result.
 	Quota etcdconf.Quota

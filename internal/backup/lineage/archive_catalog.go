@@ -5,23 +5,22 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/aside"
 )
 
 // ArchiveOf returns a catalog that has only the files of the archive as its entries.
 func ArchiveOf(c *repo.Catalog) *repo.Catalog {
-	return &repo.Catalog{Entries: *aside.Of(c), Verified: c.Verified, Latest: c.Latest}
+	return &repo.Catalog{Entries: c.Archive, Verified: c.Verified, Latest: c.Latest}
 }
 
 // WithArchive returns the catalog with those files among its entries.
 func WithArchive(c *repo.Catalog) *repo.Catalog {
-	files := *aside.Of(c)
+	files := c.Archive
 	if len(files) == 0 {
 		return c
 	}
 	all := *c
 	all.Entries = slices.Concat(c.Entries, files)
-	*aside.Of(&all) = nil
+	all.Archive = nil
 	slices.SortFunc(all.Entries, func(a, b repo.Entry) int { return cmp.Compare(a.ID, b.ID) })
 	return &all
 }

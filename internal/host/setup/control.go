@@ -23,8 +23,9 @@ type Control struct {
 	Services Services
 	// Patience bounds the wait for a process to start or to end; 0 means 2 minutes.
 	Patience time.Duration
-	// Diagnose, if set, ends a wait for etcd once its start has failed.
-	Diagnose Diagnoser
+	// Diagnose, if set, ends a wait for etcd once its start has failed. It returns the failure of the
+	// latest start; nil if etcd runs, or has not started since that time.
+	Diagnose func(ctx context.Context, c *Control, e *host.Workload, since time.Time) *Failure
 }
 
 const normalPatience = 2 * time.Minute

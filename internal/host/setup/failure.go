@@ -20,18 +20,12 @@ type Failure struct {
 	Final bool
 }
 
-// A Diagnoser reads why an etcd has ended. It is no function, since released programs may compare controls.
-type Diagnoser interface {
-	// Failure returns that of the latest start; nil if etcd runs, or has not started since a time.
-	Failure(ctx context.Context, c *Control, e *host.Workload, since time.Time) *Failure
-}
-
 // FailureSince asks the control's Diagnose. Without one, and for any other program than etcd, it returns nil.
 func (c *Control) FailureSince(ctx context.Context, w *host.Workload, since time.Time) *Failure {
 	if c.Diagnose == nil || w.Program != "etcd" {
 		return nil
 	}
-	return c.Diagnose.Failure(ctx, c, w, since)
+	return c.Diagnose(ctx, c, w, since)
 }
 
 // CheckStart returns the error of a start since a time that has failed for good.

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/internal/hint"
@@ -59,7 +58,7 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	case err != nil:
 		return &health.Backup{Configured: true, Store: k.Config.Store, Err: err, Hint: k.Hint(err)}, nil
 	}
-	aside.Of(&f.Backup).Plan = <-open
+	f.Backup.Upkeep.Plan = <-open
 	k.facts.Store(f)
 	return &f.Backup, f.Listing
 }
@@ -78,7 +77,7 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	if err := k.readLoss(ctx, rd); err != nil {
 		return f, err
 	}
-	b.ExampleKeys, aside.Of(b).Credentials = config.ExampleKeys(k.Config), config.Credentials(k.Config)
+	b.ExampleKeys, b.Credentials = config.ExampleKeys(k.Config), config.Credentials(k.Config)
 	b.UntrustedKey, b.Spooled = k.untrustedKey(rd), k.spooledBeyond(c)
 	k.addTrust(b, r.Trust())
 	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
@@ -86,8 +85,8 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 		b.WithoutKit = name
 	}
 	b.CAKeys, b.SharedWith = UndecidedCAKeys(k.Config, k.Cluster, k.Machine), k.sharedDataDir()
-	aside.Of(b).Rename = k.readRename(ctx, rd)
-	aside.Of(b).Policies, _ = pruning.Policies(ctx, r, b.Read) // they decide only about a warning
+	b.Upkeep.Rename = k.readRename(ctx, rd)
+	b.Upkeep.Policies, _ = pruning.Policies(ctx, r, b.Read) // they decide only about a warning
 	lapse, err := pruning.Check(ctx, r, c, k.Config, k.Cluster, b.Read)
 	if lapse != nil {
 		b.Unpruned, b.UnprunedNext = lapse.Why, lapse.Next

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/backup/memory"
 	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -57,7 +56,7 @@ type Options struct {
 func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) {
 	in := health.Input{Place: k.Place, Forced: k.Machine.Forced(), Owner: k.Machine.Owner}
 	in.InstallerKey = k.Machine.MissingInstallerKey()
-	aside.Of(&in).Unread = k.Machine.Unread()
+	in.Examined.Unread = k.Machine.Unread()
 	var own *status.Document
 	var wg sync.WaitGroup
 	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })
@@ -90,7 +89,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		k.AddDaemon(in.Backup, own)
 		in.Backup.Unprotected = k.unprotected()
 		in.Backup.ExampleKeys = config.ExampleKeys(k.Config) // also if the store was not read
-		aside.Of(in.Backup).Credentials = config.Credentials(k.Config)
+		in.Backup.Credentials = config.Credentials(k.Config)
 	}
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
 )
@@ -21,7 +20,7 @@ func TestUnreadPlan(t *testing.T) {
 			s.must(os.WriteFile(filepath.Join(dir, "open.json"), []byte(pointer), 0o600))
 		}
 		b := &health.Backup{Configured: true}
-		aside.Of(b).Plan = openPlan(t.Context(), s.Repo)
+		b.Upkeep.Plan = openPlan(t.Context(), s.Repo)
 		report := health.Examine(health.Input{View: &probe.View{}, Backup: b})
 		if strings.Contains(report.NotChecked(), "a plan is open") != (pointer != "") {
 			t.Errorf("%q: not checked is %q", pointer, report.NotChecked())

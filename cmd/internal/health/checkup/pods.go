@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -33,7 +32,7 @@ func IsInPods(cl *config.Cluster) bool {
 // PlaceOf returns the place of a cluster's members if they run in pods, and else the zero value.
 func PlaceOf(cl *config.Cluster) (p membership.Place) {
 	if IsInPods(cl) {
-		*aside.Of(&p) = new(host.Pods)
+		p.Pods = new(host.Pods)
 	}
 	return p
 }
@@ -41,12 +40,12 @@ func PlaceOf(cl *config.Cluster) (p membership.Place) {
 // AddPods adds what the store says of a cluster in pods, and the members that a survey misses: a Service
 // leads it to one pod, whose cluster may not list the others. h can be nil.
 func AddPods(ctx context.Context, in *health.Input, access probe.Access, h *lineage.History) {
-	if *aside.Of(&in.Place) == nil || in.View.Unasked {
+	if in.Place.Pods == nil || in.View.Unasked {
 		return
 	}
 	pods := new(host.Pods)
 	pods.Names, pods.IsReplaced = h.Named()
-	*aside.Of(&in.Place) = pods
+	in.Place.Pods = pods
 	urls := slices.Concat(access.Endpoints, slices.Sorted(maps.Keys(pods.Names)))
 	found := make([][]probe.Answer, min(len(urls), maxFormer))
 	var wg sync.WaitGroup

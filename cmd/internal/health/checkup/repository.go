@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/backup/settings"
 	"etcd-steward/internal/upkeep"
@@ -104,7 +103,7 @@ func (r reader) readDaemons(ctx context.Context) (err error) {
 
 func (r reader) readSenders(ctx context.Context) error {
 	all, err := settings.Read(ctx, r.repo)
-	facts := aside.Of(&r.Backup)
+	facts := &r.Backup.Upkeep
 	for _, m := range all {
 		if r.Backup.Read.Sub(m.At) <= settings.Lasts {
 			facts.Senders = append(facts.Senders,

@@ -251,14 +251,11 @@ func linesOf(ctx context.Context, r io.Reader) (o []Line) {
 // NewControl returns a control whose waits for etcd end as soon as a start has failed.
 func NewControl(m *host.Machine) *setup.Control {
 	c := setup.NewControl(m)
-	c.Diagnose = diagnoser{}
+	c.Diagnose = latestFailure
 	return c
 }
 
-type diagnoser struct{}
-
-func (diagnoser) Failure(ctx context.Context, c *setup.Control, e *host.Workload, since time.Time,
-) *setup.Failure {
+func latestFailure(ctx context.Context, c *setup.Control, e *host.Workload, since time.Time) *setup.Failure {
 	s := Latest(ctx, c, e)
 	if s.Down && e.Kind == host.StaticPod {
 		if failure := kubeletFailure(ctx, c, since); failure != nil {

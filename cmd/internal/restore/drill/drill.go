@@ -26,7 +26,6 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/backup/inventory"
@@ -179,7 +178,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	}
-	*aside.Of(&o) = compactcopy.Policy{Quota: r.Quota, AsIfBumped: true}
+	o.History = compactcopy.Policy{Quota: r.Quota, AsIfBumped: true}
 	plan, err := restore.Prepare(ctx, o)
 	if err == nil { // unlike a restore, a drill runs beside etcd
 		err = restore.CheckSpace(r.Scratch, plan.DiskNeed+space.Reserve, plan.DiskFree)

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -208,7 +207,7 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 		ServerVersion: r.options.ServerVersion, Etcd: restore.EtcdHere(r.site.Machine, r.site.Etcd, ""),
 		InitialClusterToken: restore.NewToken(), Users: r.options.Users,
 	}
-	aside.Of(&o).Quota = r.site.Machine.Quota(r.site.Etcd)
+	o.History.Quota = r.site.Machine.Quota(r.site.Etcd)
 	if len(r.ids) > 0 {
 		o.Identities = []age.Identity{r.keys}
 	}

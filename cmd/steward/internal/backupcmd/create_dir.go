@@ -14,9 +14,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/archiving"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/keep"
@@ -145,7 +143,7 @@ func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport
 	facts := crondir.FileFacts{
 		Name: f.Name, Time: date.Time, Basis: date.Basis, SHA256: opened.SHA256, Stamps: []string{f.Stamp},
 	}
-	*aside.Of(&d.job) = &archiving.Addition{Archive: d.archive, File: opened, Facts: facts}
+	d.job.Addition = &backup.Addition{Archive: d.archive, File: opened, Facts: facts}
 	m, err := backup.Import(ctx, d.job)
 	if m == nil && fail.ExitCode(err) == fail.Wanting {
 		return d.judgeFailure(ctx, f, err)

@@ -12,7 +12,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/backup/segmentcache"
@@ -124,7 +123,7 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 			s.Note("%s", line)
 		}
 	}
-	if warning := compactcopy.QuotaWarning(out.Bytes, s.Quota(), *aside.Of(out),
+	if warning := compactcopy.QuotaWarning(out.Bytes, s.Quota(), out.History,
 		"with --bump-revision auto"); warning != "" {
 		s.Alert("%s", warning)
 	}

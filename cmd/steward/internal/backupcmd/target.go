@@ -9,7 +9,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/azure"
 )
 
 // targetStore is the store that a command writes to, beside the one that it reads.
@@ -85,7 +84,7 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 	to, err := s.OpenRepository(ctx, st, from.Cluster())
 	if to != nil && to.Store().String() == from.Store().String() &&
 		(ability.OfURL(sc.URL).Mounted || sc.S3.Endpoint == source.S3.Endpoint &&
-			azure.In(&sc).ServiceURL() == azure.In(&source).ServiceURL()) {
+			sc.Azure.ServiceURL() == source.Azure.ServiceURL()) {
 		return nil, s.Usage("--to %s is the store to copy from", st)
 	}
 	return to, err

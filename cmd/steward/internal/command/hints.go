@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/azure"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -170,12 +169,12 @@ func (c *Call) CompleteFindings(findings []health.Finding) []health.Finding {
 	findings = slices.Clone(findings)
 	for i := range findings {
 		f := &findings[i]
-		// The released strings have the flags also in the commands for other masters.
-		here := hint.Behind(f, f.Next).Parsed().Map(func(next hint.Command) hint.Command {
+		// The strings have the flags also in the commands for other masters.
+		here := hint.Behind(f.Remedy, f.Next).Parsed().Map(func(next hint.Command) hint.Command {
 			return hint.Command{Words: next.Words}
 		})
 		next := c.Complete(here)
-		*aside.Of(f) = next
+		f.Remedy = next
 		f.Next = next.String()
 		f.Commands = slices.Clone(f.Commands)
 		for j, line := range f.Commands {

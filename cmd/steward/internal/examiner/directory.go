@@ -18,7 +18,6 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/memberdata"
@@ -194,7 +193,7 @@ func describe(q Request, read *survivor.Directory, state memberdata.State) Resul
 	r := Result{Disk: incident.Disk{
 		State: state, Dir: q.Dir, Revision: int64(read.Info.Revision),
 		Cluster: incident.ID(uint64(read.Cluster)), Member: incident.ID(uint64(read.Member)),
-		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit, V2Keys: *aside.Of(read),
+		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit, V2Keys: read.V2Keys,
 	}}
 	unapplied := max(read.Last.Index, read.Applied.Index) - read.Applied.Index
 	r.Reach = r.Revision + int64(unapplied)

@@ -156,7 +156,7 @@ func (all examinations) answer(s *command.Session) error {
 		return nil
 	}
 	if f, ok := health.Unstored(findings); ok {
-		return command.Wanting(hint.F("%s; %s", f.Text, hint.Behind(&f, f.Next)), "%s", tally(findings))
+		return command.Wanting(hint.F("%s; %s", f.Text, hint.Behind(f.Remedy, f.Next)), "%s", tally(findings))
 	}
 	worst := slices.IndexFunc(findings, func(f health.Finding) bool { return f.Severity == whole.Verdict })
 	return command.Wanting(findings[worst].Next, "%s", tally(findings))

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
@@ -97,7 +96,7 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 		if failing := controlplane.Failing(ctx, m, controlplane.EtcdStarted(m)); failing != nil {
 			fault := faultOf(*failing, f)
 			fault.Text += notOfEtcd
-			aside.Of(in).ControlPlane = &fault
+			in.Examined.ControlPlane = &fault
 		}
 	}
 	return outlook
@@ -107,7 +106,7 @@ const notOfEtcd = "; etcd must not be restored for that"
 
 // addCauses hands health the cause that leads, if there is one, and those that are worth a warning.
 func addCauses(in *health.Input, f incident.Master, lead *incident.Cause) {
-	here := aside.Of(in)
+	here := &in.Examined
 	// For a split brain or expired certificates, health has compared more than one machine can show.
 	isExplained := slices.ContainsFunc(f.Findings, func(found health.Finding) bool {
 		return found.Cause != "" && found.Cause != health.CauseObstacle && !found.Kind.OfBackups()

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/cmd/internal/restore/leftout"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -39,7 +38,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	m := k.Machine
 	own, _ = m.Named(s.EtcdName())
 	own = cmp.Or(own, m.EtcdAt(k.Cluster.Endpoints))
-	here := aside.Of(in)
+	here := &in.Examined
 	if len(in.View.Answering()) > 0 {
 		in.LeftOut = append(in.LeftOut,
 			leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)...)
@@ -58,7 +57,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 }
 
 func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in *health.Input) {
-	here, found := aside.Of(in), surplus.Find(ctx, k.Machine, own, k.Access, in.View)
+	here, found := &in.Examined, surplus.Find(ctx, k.Machine, own, k.Access, in.View)
 	here.Surplus = found.Status
 	switch found.State {
 	case fact.Absent:
@@ -74,7 +73,7 @@ func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in
 }
 
 func findDoubt(ctx context.Context, suspect examiner.Suspect, in *health.Input) {
-	d, here := suspect.Doubt(ctx), aside.Of(in)
+	d, here := suspect.Doubt(ctx), &in.Examined
 	if d.Cause == nil {
 		return
 	}

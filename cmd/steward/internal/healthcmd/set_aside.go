@@ -14,7 +14,6 @@ import (
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -45,7 +44,7 @@ type keptSearch struct {
 
 // addSetAside gives a cluster its own old data, since its state decides about them. The first gets the rest.
 func addSetAside(ctx context.Context, all []subject, i int, k *checkup.Checkup, in *health.Input) {
-	here := aside.Of(in)
+	here := &in.Examined
 	for _, kept := range findSetAside(k.Machine, all[i].StateDir(), k.Cluster.Snapshot.Spool) {
 		owns := func(s subject) bool { return kept.Etcd != "" && s.EtcdName() == kept.Etcd }
 		if i == max(0, slices.IndexFunc(all, owns)) {

@@ -16,7 +16,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/fail"
@@ -262,7 +261,7 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.inspect
 	o.Users = s.ConsentToUsers
 	o.Consent = func(ctx context.Context) error { return d.deletions.consent(ctx, s) }
-	aside.Of(&o).Quota = s.Quota()
+	o.History.Quota = s.Quota()
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)
 	}

@@ -37,7 +37,7 @@ func PrintFindings(p *term.Page, all []health.Finding) {
 				printSymptom(p, other)
 			}
 		}
-		PrintNext(p, hint.Behind(&f, f.Next))
+		PrintNext(p, hint.Behind(f.Remedy, f.Next))
 	}
 }
 
@@ -69,7 +69,7 @@ func printSymptom(p *term.Page, f health.Finding) {
 // PrintFindingDetails prints the evidence and the next steps.
 func PrintFindingDetails(p *term.Page, f health.Finding) {
 	printEvidence(p, f)
-	PrintNext(p, hint.Behind(&f, f.Next))
+	PrintNext(p, hint.Behind(f.Remedy, f.Next))
 }
 
 func printEvidence(p *term.Page, f health.Finding) {

@@ -23,10 +23,10 @@ func (u *setupRun) findAzureLogin() error {
 	u.answers.Azure = &provision.AzureLogin{Azure: u.Config.Azure}
 	named := func(field string) bool { return strings.HasPrefix(u.originOf(field), config.DefaultPath) }
 	if !named("azure.key_file") && !named("azure.sas_token_file") {
-		u.answers.Azure.Secret = azure.In(&sc).Secret
+		u.answers.Azure.Secret = sc.Azure.Secret
 	}
 	if u.Config.Azure.SASTokenFile != "" {
-		u.Note("%s", describeToken(*azure.In(&sc).Secret))
+		u.Note("%s", describeToken(*sc.Azure.Secret))
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func wantSound(t *testing.T, dir string, db []byte, log [][]byte) {
 			t.Errorf("the file has %+v, the report %+v", info, r)
 		}
 		_, errMembers := f.Raft()
-		return errors.Join(err, errMembers, f.CheckRecords(t.Context(), func(dbfile.Record) {}))
+		return errors.Join(err, errMembers, f.CheckRecords(t.Context(), func(revision.Record) {}))
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,6 @@ import (
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -204,7 +203,7 @@ func (l *look) isOnOwnDisk(a *probe.Answer) bool {
 // findSelf says which member this machine is.
 func (l *look) findSelf(ctx context.Context, in health.Input) {
 	f, answer := &l.facts, l.ownAnswer(in.View)
-	f.Disk.SurplusStatus = aside.Of(&in).Surplus
+	f.Disk.SurplusStatus = in.Examined.Surplus
 	if in.Surplus != nil {
 		f.Disk.Surplus = in.Surplus.Text
 	}
