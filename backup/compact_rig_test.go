@@ -156,7 +156,7 @@ func (w *recorded) lying(t *testing.T, seg object.Segment, obj []byte) []byte {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	dec, err := changes.NewDecoder(in)
+	dec, err := changes.NewDecoder(in, 4096)
 	if err != nil {
 		t.Fatal(err)
 	}

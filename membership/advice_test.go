@@ -62,7 +62,7 @@ func TestHints(t *testing.T) {
 		}
 		for name, make := range wants(o, c, s) {
 			_, err := make()
-			for _, command := range Commands(fail.HintOf(err)) {
+			for _, command := range commandsIn(fail.HintOf(err)) {
 				_, changes, again := typed(t, o.View, command)
 				if again != nil {
 					t.Fatalf("%v: %s: %v\nhint: %s\n%s: %v", s, name, err, fail.HintOf(err), command, again)
@@ -109,7 +109,7 @@ func TestAdviceEnds(t *testing.T) {
 		seen := []shape{first}
 		for s := first; ; {
 			next := Advise(s.view(), Place{}, 0).Next()
-			commands := Commands(next)
+			commands := commandsIn(next)
 			if next == "" {
 				if whole := s.up == 1<<s.members-1 && s.nameless == 0; !whole {
 					t.Fatalf("%v: nothing is advised, %v", s, seen)
@@ -175,4 +175,14 @@ func TestRestoreAdvised(t *testing.T) {
 	if !strings.HasPrefix(got, want) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
+}
+
+// commandsIn returns the steward commands in an advice or a hint, each as it is typed.
+func commandsIn(advice string) (all []string) {
+	for step := range strings.SplitSeq(advice, "; ") {
+		if at := strings.Index(step, "steward "); at == 0 || at > 0 && step[at-1] == ' ' {
+			all = append(all, step[at:])
+		}
+	}
+	return all
 }

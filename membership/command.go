@@ -4,18 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 )
-
-// Commands returns the steward commands in an advice or a hint, each as it is typed.
-func Commands(advice string) (all []string) {
-	for step := range strings.SplitSeq(advice, "; ") {
-		if at := strings.Index(step, "steward "); at == 0 || at > 0 && step[at-1] == ' ' {
-			all = append(all, step[at:])
-		}
-	}
-	return all
-}
 
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 

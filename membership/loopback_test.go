@@ -23,7 +23,7 @@ func TestGrowFromLocalhost(t *testing.T) {
 			t.Errorf("%s: a second member on the same machine: %v", name, err)
 		}
 		want := []string{update, "steward member add m1 http://ADDRESS:2380"}
-		if got := Commands(Advise(v, Place{}, 0).Grow()); !slices.Equal(got, want) {
+		if got := commandsIn(Advise(v, Place{}, 0).Grow()); !slices.Equal(got, want) {
 			t.Errorf("%s: the advice is %q, want %q", name, got, want)
 		}
 	}

@@ -148,8 +148,8 @@ func (p *Plan) fetchBackup(ctx context.Context, f *os.File) (sum object.SHA256, 
 		return o.Repo.Data(ctx, m, offset, length)
 	}
 	err = envelope.Decode(ctx, m.Object, m.ContentSize(), get, f, envelope.DecodeOptions{
-		Identities: o.Identities, IdentitiesFrom: o.IdentitiesFrom,
-		Progress: o.reportFetched(f, m.Object.Size),
+		Identities: o.Identities,
+		Progress:   o.reportFetched(f, m.Object.Size),
 	})
 	if err != nil {
 		return sum, p.explainDamage(ctx, p.point, fmt.Errorf("fetch backup %s: %w", m.ID, err))

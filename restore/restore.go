@@ -48,9 +48,8 @@ type Options struct {
 	MoveStandby bool
 	// Spare, if set, is filled by Try. Execute uses it up, if it holds the same restore point.
 	Spare *Spare
-	// Identities decrypt; IdentitiesFrom names their file, for messages.
-	Identities     []age.Identity
-	IdentitiesFrom string
+	// Identities decrypt.
+	Identities []age.Identity
 
 	// DataDir is the directory to create; it must be missing or empty. WALDir is for a separate write-ahead
 	// log; if it is empty, the log is inside DataDir.

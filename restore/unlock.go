@@ -48,12 +48,8 @@ func (p *Plan) tryIdentities(ctx context.Context, m *manifest.Manifest) error {
 	case err == nil:
 		return nil
 	case !matched && !envelope.HoldsRecipient(m.Object.Recipients, o.Identities):
-		from := "given"
-		if o.IdentitiesFrom != "" {
-			from = "in " + o.IdentitiesFrom
-		}
-		return fail.Hint(fmt.Errorf("backup %s is encrypted to %s: %w: none of the identities %s matches",
-			m.ID, strings.Join(m.Object.Recipients, ", "), envelope.ErrNoIdentity, from),
+		return fail.Hint(fmt.Errorf("backup %s is encrypted to %s: %w: none of the identities given matches",
+			m.ID, strings.Join(m.Object.Recipients, ", "), envelope.ErrNoIdentity),
 			hint.F("pass the secret key of one of these public keys: --identity FILE ({age-keygen -y FILE} shows its public key)"))
 	case matched && unread.Len() == 0 && len(head) == headMax && bytes.HasPrefix(head, []byte("age-")):
 		// the header is longer than the head

@@ -38,7 +38,7 @@ func (s sample) decoder(t *testing.T) *Decoder {
 	if err := s.encode(&b); err != nil {
 		t.Fatal(err)
 	}
-	d, err := NewDecoder(&b)
+	d, err := NewDecoder(&b, readSize)
 	if err != nil {
 		t.Fatal(err)
 	}

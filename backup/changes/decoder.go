@@ -23,10 +23,8 @@ type Decoder struct {
 }
 
 // NewDecoder reads the magic line and the header from r, a segment's content (see NewUnsealReader). Every
-// error that is not r's own is ErrDamaged or ErrNewerFormat.
-func NewDecoder(r io.Reader) (*Decoder, error) { return newDecoder(r, readSize) }
-
-func newDecoder(r io.Reader, buffer int) (*Decoder, error) {
+// error that is not r's own is ErrDamaged or ErrNewerFormat. It reads buffer bytes at a time.
+func NewDecoder(r io.Reader, buffer int) (*Decoder, error) {
 	d := &Decoder{in: newContent(r, sha256.New(), buffer)}
 	if err := d.readHeader(); err != nil {
 		return nil, fmt.Errorf("read segment: %w", err)

@@ -43,7 +43,7 @@ func NewSegment(body io.ReadCloser, s object.Segment, identities []age.Identity)
 	if err != nil {
 		return nil, err
 	}
-	dec, err := newDecoder(unseal, buffer)
+	dec, err := NewDecoder(unseal, buffer)
 	if err == nil {
 		h := dec.header
 		belongs := h.Timeline == s.Timeline || forked.From(h.Timeline, s.Timeline)

@@ -140,7 +140,7 @@ func (s sample) sealed(t testing.TB, recipients ...age.Recipient) []byte {
 func decodeAll(r io.Reader) (sample, error) { return decodeBuffered(r, readSize) }
 
 func decodeBuffered(r io.Reader, buffer int) (sample, error) {
-	d, err := newDecoder(r, buffer)
+	d, err := NewDecoder(r, buffer)
 	if err != nil {
 		return sample{}, err
 	}

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 )
 
@@ -89,21 +88,4 @@ func Lacks(p point.Point, err error) bool {
 	}
 	return errors.Is(err, point.ErrNoSuchID) || fail.ExitCode(err) == fail.Wanting ||
 		fail.ExitCode(err) == fail.Unsafe
-}
-
-// Newest returns the time of a repository's default restore point; zero if it has no backup.
-func Newest(ctx context.Context, r *repo.Repo) (at time.Time, err error) {
-	inv, err := inventory.Take(ctx, r)
-	if err != nil {
-		return at, err
-	}
-	b, err := inv.Default(ctx)
-	if errors.Is(err, point.ErrNone) {
-		return at, nil
-	}
-	if err != nil {
-		return at, err
-	}
-	end, err := inv.End(ctx, b)
-	return end.Time, err
 }

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/fail"
 )
 
@@ -50,7 +51,7 @@ func TestMeasure(t *testing.T) {
 	}
 	check := func(what string, waiting int, lag time.Duration) {
 		t.Helper()
-		if got := must(Measure(ctx, first, second)); got.Waiting != waiting || got.At(now) != lag {
+		if got := must(measure(ctx, first, second)); got.Waiting != waiting || got.At(now) != lag {
 			t.Errorf("%s: %d waiting for %v, want %d for %v", what, got.Waiting, got.At(now), waiting, lag)
 		}
 	}
@@ -66,7 +67,7 @@ func TestMeasure(t *testing.T) {
 	if err := first.PutSegment(ctx, s, repotest.Source(make([]byte, 99))); err != nil {
 		t.Fatal(err)
 	}
-	if got := must(Measure(ctx, first, second)); got.Waiting != 1 {
+	if got := must(measure(ctx, first, second)); got.Waiting != 1 {
 		t.Errorf("a segment: %+v", got)
 	}
 
@@ -74,7 +75,7 @@ func TestMeasure(t *testing.T) {
 	if err := other.Admit(ctx, line.Cluster, repotest.Day); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Measure(ctx, first, other); fail.ExitCode(err) != fail.Unsafe {
+	if _, err := measure(ctx, first, other); fail.ExitCode(err) != fail.Unsafe {
 		t.Errorf("another repository: %v", err)
 	}
 }
@@ -100,7 +101,7 @@ func TestMeasureFolds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := must(Measure(ctx, first, second)); got.Waiting != 30 || !got.Since.Equal(timeOf(30)) {
+	if got := must(measure(ctx, first, second)); got.Waiting != 30 || !got.Since.Equal(timeOf(30)) {
 		t.Errorf("%+v, want 30 since %v", got, timeOf(30))
 	}
 }
@@ -159,4 +160,9 @@ func TestWithin(t *testing.T) {
 	if !Down(err) || Down(&store.Error{Kind: store.BadCredentials}) {
 		t.Errorf("got %v", err)
 	}
+}
+
+func measure(ctx context.Context, first, second *repo.Repo) (Lag, error) {
+	backlog, err := (&replica.Gauge{Exact: true}).Measure(ctx, first, second)
+	return Lag(backlog), err
 }

@@ -7,14 +7,9 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// RevisionSums visits the CRC-32C of each revision's first record, oldest first, until visit returns false.
-// Revisions whose first record was compacted are left out. It also works on an outline.
-func RevisionSums(ctx context.Context, h History, visit func(revision.Revision, uint32) bool) error {
-	return FirstRecords(ctx, h,
-		func(rev revision.Revision, sum uint32, _ bool) bool { return visit(rev, sum) })
-}
-
-// FirstRecords is RevisionSums, and also reports records without a key, which a revision bump leaves.
+// FirstRecords visits the CRC-32C of each revision's first record, oldest first, until visit returns false.
+// It reports records without a key, which a revision bump leaves. Revisions whose first record was compacted
+// are left out. It also works on an outline.
 func FirstRecords(ctx context.Context, h History,
 	visit func(_ revision.Revision, sum uint32, keyless bool) bool,
 ) error {

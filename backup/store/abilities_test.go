@@ -31,8 +31,8 @@ func TestAbilities(t *testing.T) {
 		"own":       {wrapper{ownStore{bucket}}, ability.Set{}, false},
 		"directory": {wrapper{dir}, ability.Set{Mounted: true}, false},
 	} {
-		if got := ability.Of(c.st); got != c.want || store.IsS3(c.st) != c.isS3 {
-			t.Errorf("%s: got %+v and IsS3 %v, want %+v and %v", name, got, store.IsS3(c.st), c.want, c.isS3)
+		if got := ability.Of(c.st); got != c.want || (got.Settings == ability.S3) != c.isS3 {
+			t.Errorf("%s: got %+v, want %+v; of S3: %v", name, got, c.want, c.isS3)
 		}
 	}
 }

@@ -31,6 +31,3 @@ func GetDated(ctx context.Context, st Store, key string) (*Dated, error) {
 	}
 	return &Dated{r, Info{Key: key, Size: r.end, ETag: r.etag, Modified: r.modified}, r.date}, nil
 }
-
-// IsS3 reports whether a store is in a bucket.
-func IsS3(st Store) bool { return ability.Of(st).Settings == ability.S3 }

@@ -25,13 +25,6 @@ type Census struct {
 	Decrypts bool
 }
 
-// RetentionItems returns the Items of the default Census.
-func RetentionItems(ctx context.Context, r *repo.Repo, c *repo.Catalog, entries []repo.Entry) (
-	items []retention.Item, forged map[object.SnapshotID]bool, err error,
-) {
-	return Census{Repo: r, Now: time.Now()}.Items(ctx, c, entries)
-}
-
 // ReadBackCounts reports whether WithoutIdentity is in effect.
 func (s Census) ReadBackCounts() bool {
 	return s.WithoutIdentity && s.Repo.Trust() != nil && !s.Repo.Trust().Ring.HasVerifier()

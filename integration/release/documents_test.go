@@ -367,7 +367,7 @@ func readManifests(g *golden) any {
 func readSegments(g *golden) any {
 	counts := map[string]int{}
 	for _, s := range g.catalog().SegmentsOf(g.newest().Timeline) {
-		d, err := changes.NewDecoder(bytes.NewReader(g.segmentContent(g.dir + "/store/main/" + s.Key)))
+		d, err := changes.NewDecoder(bytes.NewReader(g.segmentContent(g.dir+"/store/main/"+s.Key)), 4096)
 		g.must(nil, err)
 		for r, err := d.Next(); !errors.Is(err, io.EOF); r, err = d.Next() {
 			g.must(nil, err)

@@ -4,13 +4,7 @@ import (
 	"slices"
 
 	"etcd-steward/membership"
-	"etcd-steward/membership/rolling"
 )
-
-// CheckTurn is [rolling.CheckTurn].
-func CheckTurn(c *membership.Cluster, own membership.ID, rollback bool) error {
-	return rolling.CheckTurn(c, own, rollback)
-}
 
 // Successor returns the member to which the leader hands over. That is the first one to restart, which need
 // not hand over again.

@@ -110,9 +110,6 @@ func (h Hop) Down() bool { return h.To.Minor < h.From.Minor }
 // ErrReached is returned when all members run the wanted version.
 var ErrReached = errors.New("all members run this version")
 
-// Command is the command that makes a plan, without the version.
-const Command = "steward member upgrade plan --to "
-
 // CheckTarget refuses a version that steward does not install.
 func CheckTarget(to Version) error {
 	if to.Minor < oldestMinor || to.Minor > newestMinor {

@@ -2,7 +2,6 @@ package act
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -11,7 +10,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
-	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 )
 
@@ -165,15 +163,4 @@ func (j *job) withdraw(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// SetAside returns the directories to which a party has renamed old data, by the status of its plan.
-func SetAside(party plan.PartyStatus) (dirs []string) {
-	for _, step := range party.Steps {
-		var out replaced
-		if json.Unmarshal(step.Result, &out) == nil {
-			dirs = append(dirs, out.Aside...)
-		}
-	}
-	return dirs
 }

@@ -245,19 +245,3 @@ func (o *Object) lacksStatus(value runtime.Object) bool {
 	c, _ := o.content() // the value was decoded from the content
 	return fieldOf(c.message, statusField(m)) == nil && !bytes.Contains(c.json, []byte(`"status":`))
 }
-
-// JSON returns the result of Decode as JSON, in less time.
-func (o *Object) JSON() ([]byte, error) {
-	value, err := o.Typed()
-	if err != nil {
-		return nil, err
-	}
-	text, err := json.Marshal(value)
-	if err != nil {
-		return nil, o.malformed(badFields)
-	}
-	if o.lacksStatus(value) {
-		text = bytes.Replace(text, []byte(`,"status":{}`), nil, 1)
-	}
-	return text, nil
-}

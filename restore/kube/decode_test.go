@@ -71,11 +71,11 @@ func TestDecode(t *testing.T) {
 		if !strings.Contains(got, c.want) || o.Lossy() {
 			t.Errorf("%s of %v: got %s, want %s; lossy: %v", c.path, o, got, c.want, o.Lossy())
 		}
-		text, err := o.JSON()
+		text, err := decodedJSON(o)
 		must(t, err)
 		var fields map[string]any
 		if must(t, kjson.Unmarshal(text, &fields)); !reflect.DeepEqual(fields, u.Object) {
-			t.Errorf("JSON is %s, but Decode returns %v", text, u)
+			t.Errorf("%v does not survive as JSON: %s", u, text)
 		}
 	}
 }
@@ -114,10 +114,10 @@ func TestHalfWritten(t *testing.T) {
 		{widgetKey, stored(widget)},
 		{secretKey, kubetest.Encrypt("aescbc:k", secretKey, stored(secret))},
 	} {
-		whole, err := objectAt(c.key, c.value, keys).JSON()
+		whole, err := decodedJSON(objectAt(c.key, c.value, keys))
 		must(t, err)
 		for n := range c.value {
-			got, err := objectAt(c.key, c.value[:n], keys).JSON()
+			got, err := decodedJSON(objectAt(c.key, c.value[:n], keys))
 			explained := errors.Is(err, kube.ErrMalformed) || errors.Is(err, kube.ErrEncrypted)
 			if !bytes.Equal(got, whole) && (!explained || fail.HintOf(err) == "") {
 				t.Errorf("%d bytes of %s: got %s, %v", n, c.key, got, err)
@@ -223,12 +223,12 @@ func TestUnserved(t *testing.T) {
 
 func TestEncrypted(t *testing.T) {
 	const rejected = `key "k", but no key of that name decrypts it`
-	want, err := objectAt(secretKey, stored(secret), nil).JSON()
+	want, err := decodedJSON(objectAt(secretKey, stored(secret), nil))
 	must(t, err)
 	for _, provider := range []string{"aescbc", "aesgcm", "secretbox"} {
 		value := kubetest.Encrypt(provider+":k", secretKey, stored(secret))
 		keys := kubetest.Keys(provider + ":k")
-		if got, err := objectAt(secretKey, value, keys).JSON(); !bytes.Equal(got, want) {
+		if got, err := decodedJSON(objectAt(secretKey, value, keys)); !bytes.Equal(got, want) {
 			t.Errorf("%s: got %s, %v", provider, got, err)
 		}
 		expect := func(o *kube.Object, why string) {
@@ -293,9 +293,17 @@ func FuzzObject(f *testing.F) {
 		if !o.Internal() && (u.GetName() != o.Name || u.GetNamespace() != o.Namespace) {
 			t.Errorf("%v decodes to %v", o, u)
 		}
-		if text, err := o.JSON(); err == nil && !json.Valid(text) {
+		if text, err := decodedJSON(o); err == nil && !json.Valid(text) {
 			t.Errorf("invalid JSON: %q", text)
 		}
 		u.DeepCopy() // panics on a value that JSON does not have
 	})
+}
+
+func decodedJSON(o *kube.Object) ([]byte, error) {
+	u, err := o.Decode()
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(u.Object)
 }

@@ -130,7 +130,7 @@ func TestStatusOfCSINode(t *testing.T) {
 		o := objectAt("/registry/csinodes/a", kubetest.Envelope("storage.k8s.io/v1", "CSINode", message), nil)
 		u, err := o.Decode()
 		must(t, err)
-		text, err := o.JSON()
+		text, err := decodedJSON(o)
 		if (u.Object["status"] != nil) != want || bytes.Contains(text, []byte("status")) != want || err != nil {
 			t.Errorf("got %v and %s, %v; want a status: %v", u, text, err, want)
 		}

@@ -102,16 +102,12 @@ func (d *Directory) judgeLog(log *raftLog, unreadable error) {
 // LogHasWrites reports whether [Glance] has seen a client's write in the log.
 func (d *Directory) LogHasWrites() bool { return d.hasWrites }
 
-// BeganAlone reports whether a write-ahead log is that of a cluster which began empty, added no member or
-// user, and has itself accepted only keys that are expected. etcd may be running on it.
+// BeganAloneWith reports whether a write-ahead log is that of a cluster which began empty, added no member or
+// user, and has itself accepted only writes that are expected, in the order of the log. etcd may be running
+// on it.
 //
 // kubeadm's first member gets its former IDs again. If the others' log is young, their leader then appends
 // its entries to the wrong ones. Those are the others' too, and do not count.
-func BeganAlone(walDir string, isExpected func(key string) bool) bool {
-	return BeganAloneWith(walDir, func(key string, _ []byte) bool { return isExpected(key) })
-}
-
-// BeganAloneWith is [BeganAlone] for a caller that judges the values too, in the order of the log.
 func BeganAloneWith(walDir string, isExpected func(key string, value []byte) bool) bool {
 	errOther, errAbsorbed := errors.New("it has another past"), errors.New("it has got the others' members")
 	var log raftLog

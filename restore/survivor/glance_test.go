@@ -16,12 +16,12 @@ import (
 
 func TestBeganAlone(t *testing.T) {
 	t.Parallel()
-	isExpected := func(key string) bool { return strings.HasPrefix(key, "/own/") }
+	isExpected := func(key string, _ []byte) bool { return strings.HasPrefix(key, "/own/") }
 	for _, version := range lab.Versions() {
 		c := lab.StartEtcd(t, lab.EtcdOptions{Version: version})
 		cli := c.Client(t)
 		want := func(alone bool, dir, after string) {
-			if BeganAlone(datadir.WALPath(dir), isExpected) != alone {
+			if BeganAloneWith(datadir.WALPath(dir), isExpected) != alone {
 				t.Errorf("etcd %s, after %s: got %t", version, after, !alone)
 			}
 		}

@@ -92,11 +92,7 @@ func (d *decoding) open(opts DecodeOptions) (io.Reader, error) {
 	case d.src.failed() != nil:
 		return nil, d.src.failed()
 	case errors.As(err, &noMatch) && !HoldsRecipient(d.o.Recipients, opts.Identities):
-		from := "given"
-		if opts.IdentitiesFrom != "" {
-			from = "in " + opts.IdentitiesFrom
-		}
-		return nil, noIdentity(d.o, fmt.Errorf("none of the identities %s matches", from))
+		return nil, noIdentity(d.o, errors.New("none of the identities given matches"))
 	default: // the header is damaged if one of the identities should match
 		return nil, d.src.damaged(0, "age header: %w", err)
 	}

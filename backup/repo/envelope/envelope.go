@@ -67,8 +67,6 @@ type Fetch func(ctx context.Context, offset, length int64) (io.ReadCloser, error
 // DecodeOptions are the options of Decode.
 type DecodeOptions struct {
 	Identities []age.Identity
-	// IdentitiesFrom is the file with the identities, for messages.
-	IdentitiesFrom string
 	// Workers decompress in parallel; 0 means GOMAXPROCS. The memory limit of Decode can reduce them.
 	Workers int
 	// Progress is called with the number of stored bytes that were read, from one goroutine at a time. The

@@ -135,14 +135,13 @@ func TestNoIdentity(t *testing.T) {
 		smallBlock)
 	for name, ids := range map[string][]age.Identity{"none": nil, "another": {y}, "others": {y, pq}} {
 		err := Decode(t.Context(), s.Object("k"), s.ContentSize, fetchFrom(stored), nil,
-			DecodeOptions{Identities: ids, IdentitiesFrom: "/etc/steward/key"})
+			DecodeOptions{Identities: ids})
 		if !errors.Is(err, ErrNoIdentity) || errors.Is(err, ErrDamaged) ||
 			!strings.Contains(err.Error(), x.Recipient().String()) || fail.HintOf(err) == "" {
 			t.Errorf("%s: %v (hint %q)", name, err, fail.HintOf(err))
 		}
-		if ids != nil && !strings.Contains(err.Error(),
-			"none of the identities in /etc/steward/key matches") {
-			t.Errorf("%s: %v does not name the file", name, err)
+		if ids != nil && !strings.Contains(err.Error(), "none of the identities given matches") {
+			t.Errorf("%s: %v does not say that none matches", name, err)
 		}
 		noSecret(t, err, x.String(), y.String(), pq.String())
 	}

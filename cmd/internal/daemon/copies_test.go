@@ -10,7 +10,6 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
@@ -18,6 +17,7 @@ import (
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/meter"
+	"etcd-steward/internal/backup/replica"
 )
 
 // A copiedSite has two buckets in memory, and the part of three daemons that compares and fills them.
@@ -137,7 +137,8 @@ func TestCopyCatchesUp(t *testing.T) {
 				t.Fatalf("revisions %d to %d: %+v, want a lag since %v", from, to, lag, since)
 			}
 			s.check(d.fill(ctx))
-			if lag := forge.Must(copies.Measure(ctx, s.open(&s.first), s.open(&s.second))); lag.Waiting > 0 {
+			exact := replica.Gauge{Exact: true}
+			if lag := forge.Must(exact.Measure(ctx, s.open(&s.first), s.open(&s.second))); lag.Waiting > 0 {
 				t.Fatalf("after the job: %+v", lag)
 			}
 			all := s.segments(&s.first)

@@ -83,14 +83,6 @@ func (c *Control) stopUnit(ctx context.Context, w *host.Workload) error {
 	return c.waitFor(ctx, w, false)
 }
 
-// Restart stops and starts a workload with its present configuration.
-func (c *Control) Restart(ctx context.Context, w *host.Workload) error {
-	if err := c.Stop(ctx, w); err != nil {
-		return err
-	}
-	return c.Start(ctx, w)
-}
-
 // Hold stops a workload and keeps it from starting, also after a reboot, until Release. A unit gets a drop-in
 // with an assertion that fails, since a mask is impossible above a unit file in /etc. A static pod's manifest
 // moves to steward-parked, beside the kubelet's directory.

@@ -134,7 +134,7 @@ func TestOwnedEtcd(t *testing.T) {
 		ctl := &Control{Machine: host.Detect(root)} // without Services: it must not come to them
 		for what, err := range map[string]error{
 			"start": ctl.Start(t.Context(), w), "stop": ctl.Stop(t.Context(), w),
-			"restart": ctl.Restart(t.Context(), w), "hold": ctl.Hold(t.Context(), w),
+			"hold":    ctl.Hold(t.Context(), w),
 			"release": ctl.Release(t.Context(), w), "enable": ctl.Enable(t.Context(), w, true),
 		} {
 			if fail.ExitCode(err) != fail.Unsafe {

@@ -1,6 +1,7 @@
 package setup_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -105,7 +106,7 @@ func TestUnits(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, err := range []error{
-				c.Reload(ctx), c.Restart(ctx, e),
+				c.Reload(ctx), stopAndStart(ctx, c, e),
 				c.Enable(ctx, e, false), c.Enable(ctx, e, false),
 			} {
 				if err != nil {
@@ -241,7 +242,7 @@ func TestMasked(t *testing.T) {
 	if err := c.Reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Restart(t.Context(), e); err == nil || !strings.Contains(err.Error(), "exit-code") {
+	if err := stopAndStart(t.Context(), c, e); err == nil || !strings.Contains(err.Error(), "exit-code") {
 		t.Errorf("a failing unit: got %v", err)
 	}
 }
@@ -300,7 +301,7 @@ func TestStaticPods(t *testing.T) {
 		}
 		return nil
 	})
-	if err := c.Restart(ctx, e); err != nil {
+	if err := stopAndStart(ctx, c, e); err != nil {
 		t.Fatal(err)
 	}
 	cluster.WaitHealthy(t)
@@ -369,4 +370,11 @@ func holdUnsynced(t *testing.T, cluster *machines.Cluster) {
 		t.Fatal(err)
 	}
 	cluster.WaitHealthy(t)
+}
+
+func stopAndStart(ctx context.Context, c *setup.Control, w *host.Workload) error {
+	if err := c.Stop(ctx, w); err != nil {
+		return err
+	}
+	return c.Start(ctx, w)
 }

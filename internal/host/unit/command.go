@@ -45,12 +45,6 @@ type Resolved struct {
 	EnvFiles []EnvironmentFile
 }
 
-// Environment returns the variables of a service's process that files define, and its environment files.
-// Unreadable ones have an Err.
-func (s *Service) Environment(t tree.Tree, sp Specifiers) (map[string]Variable, []EnvironmentFile) {
-	return s.environment(t, sp, defaultEnvironment(t))
-}
-
 // environment adds to env, which has systemd's defaults.
 func (s *Service) environment(t tree.Tree, sp Specifiers, env map[string]Variable,
 ) (map[string]Variable, []EnvironmentFile) {

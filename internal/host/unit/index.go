@@ -36,7 +36,8 @@ func (x *Index) lacks(dir, name string) bool {
 	return listed && !found
 }
 
-// Environment returns the same as the service's own method.
+// Environment returns the variables of a service's process that files define, and its environment files.
+// Unreadable ones have an Err.
 func (x *Index) Environment(s *Service, sp Specifiers) (map[string]Variable, []EnvironmentFile) {
 	return s.environment(x.tree, sp, maps.Clone(x.defaults))
 }

@@ -51,7 +51,7 @@ func TestIndexChangesNoResult(t *testing.T) {
 			if !reflect.DeepEqual(got, want) || !errors.Is(err, wantErr) {
 				t.Fatalf("got %+v, %v\nwant %+v, %v", got, err, want, wantErr)
 			}
-			wantEnv, _ := want.Environment(root, nil)
+			wantEnv, _ := want.environment(root, nil, defaultEnvironment(root))
 			env, _ := index.Environment(got, nil)
 			if !reflect.DeepEqual(env, wantEnv) {
 				t.Fatalf("%s has the variables %v, want %v", name, env, wantEnv)

@@ -64,7 +64,7 @@ func TestAgainstSystemd(t *testing.T) {
 			t.Fatal(err)
 		}
 		sp := NewSpecifiers(s.Name, "m1")
-		env, _ := s.Environment(root, sp)
+		env, _ := NewIndex(root).Environment(s, sp)
 		cmd, cmdErr := s.Command(env, sp)
 		args, err := root.Read("/out/" + name + ".args")
 		if err != nil {

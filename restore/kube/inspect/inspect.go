@@ -59,12 +59,8 @@ type printer interface {
 	finish() error
 }
 
-// Print writes the objects of a query. It leaves out internal ones, unless the query names their type.
-func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Options) (*Listing, error) {
-	return PrintEach(ctx, w, r, []kube.Query{q}, o)
-}
-
-// PrintEach writes the objects of several queries as one list. The queries have the same namespace.
+// PrintEach writes the objects of several queries as one list. The queries have the same namespace. It
+// leaves out internal objects, unless a query names their type.
 func PrintEach(ctx context.Context, w io.Writer, r *kube.Reader, queries []kube.Query, o Options,
 ) (*Listing, error) {
 	q := commonQuery(queries)

@@ -56,7 +56,7 @@ func printed(t *testing.T, r *kube.Reader, q kube.Query, o Options) (string, *Li
 	t.Helper()
 	var out strings.Builder
 	o.Now = time.Date(2026, 1, 2, 4, 0, 0, 0, time.UTC)
-	l, err := Print(t.Context(), &out, r, q, o)
+	l, err := PrintEach(t.Context(), &out, r, []kube.Query{q}, o)
 	must(t, err)
 	if strings.ContainsFunc(out.String(), func(r rune) bool { return r != '\n' && unicode.IsControl(r) }) {
 		t.Errorf("not safe to print: %q", &out)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/revision"
 )
 
 // smallFile returns a database with a branch, and the requests of its last writes.
