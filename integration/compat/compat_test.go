@@ -1,6 +1,6 @@
-// Package compat guards two promises: a program that was written against a release keeps working, and the
-// data that a release stored opens in every later one. It has tests only, which compare this tree with the
-// records in testdata (docs/develop/testing.md).
+// Package compat guards two promises: what the user docs show keeps working, and the data that a release
+// stored opens in every later one. It has tests only, which compare this tree with the records in testdata,
+// and build the Go examples (docs/develop/testing.md).
 package compat
 
 import (

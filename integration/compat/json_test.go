@@ -33,7 +33,7 @@ var (
 
 func anyOf(patterns ...string) *regexp.Regexp { return regexp.MustCompile(strings.Join(patterns, "|")) }
 
-// TestJSON guards the fields of the programs' output, and freezes those of stored documents.
+// TestJSON guards the fields of the programs' output, and notices every change of a stored document.
 func TestJSON(t *testing.T) {
 	t.Parallel()
 	f := newFlow(t)

@@ -91,7 +91,8 @@ func differences(released, current list) []string {
 		}
 		added := missingLines(now, before)
 		for _, line := range added {
-			problems = append(problems, fmt.Sprintf("%s: %q was added to a frozen schema", name, line))
+			problems = append(problems, fmt.Sprintf("%s: %q was added, which the last release would call "+
+				"damage; raise the version of the document's kind, then add the line to the list", name, line))
 		}
 		if len(added) == 0 && len(before) == len(now) && !slices.Equal(before, now) {
 			problems = append(problems, name+": the order of fields changed; IDs and signatures depend on it")
