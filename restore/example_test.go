@@ -22,7 +22,7 @@ import (
 const host = "admin1"
 
 // This example builds the data directory of a new cluster with one member, at the newest restore point. Stop
-// all old members first. The repository records the new cluster, so that its backups can continue there.
+// all old members first.
 func ExamplePrepare() {
 	dir, identities := sample()
 	defer os.RemoveAll(dir)
@@ -42,8 +42,8 @@ func ExamplePrepare() {
 		log.Print(warning)
 	}
 
-	// Start etcd with result.EtcdFlags and its own settings for TLS. Then run result.Accept on a trusted
-	// master, if it is set.
+	// Start etcd with result.EtcdFlags and its own settings for TLS. If result.Accept is set, run that
+	// command on a trusted master afterwards, so that the repository accepts the new cluster's backups.
 	fmt.Printf("restored revision %d; etcd continues at %d\n", result.Revision, result.NewRevision)
 	// Output: restored revision 8; etcd continues at 1000000008
 }
