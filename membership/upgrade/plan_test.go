@@ -16,7 +16,7 @@ import (
 	"etcd-steward/membership/rolling"
 )
 
-const planCommand = "steward member upgrade plan --to "
+const planTo = "steward member upgrade plan --to "
 
 // healthy returns a cluster of the members m1, m2 and so on, which run these versions.
 func healthy(leader int, running ...string) membership.Origin {
@@ -128,7 +128,7 @@ func TestNotReachedInADowngrade(t *testing.T) {
 	o := three()
 	o.View.Answers[0].Downgrade = "3.5.0"
 	_, err := New(o, Options{To: Version{6, anyPatch}})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), planCommand+"3.5;") {
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), planTo+"3.5;") {
 		t.Errorf("got %v; %s", err, fail.HintOf(err))
 	}
 	o.View.Answers[0].Downgrade = "3.6.0" // etcd ends it by itself
