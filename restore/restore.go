@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/restore/datadir"
 )
 
@@ -47,9 +48,8 @@ type Options struct {
 	MoveStandby bool
 	// Spare, if set, is filled by Try. Execute uses it up, if it holds the same restore point.
 	Spare *Spare
-	// Identities decrypt; IdentitiesFrom names their file, for messages.
-	Identities     []age.Identity
-	IdentitiesFrom string
+	// Identities decrypt.
+	Identities []age.Identity
 
 	// DataDir is the directory to create; it must be missing or empty. WALDir is for a separate write-ahead
 	// log; if it is empty, the log is inside DataDir.
@@ -112,8 +112,8 @@ type Options struct {
 	Progress point.Progress
 	// CommonArgs are the flags for store, cluster and identity in the commands of the Result.
 	CommonArgs []string
-
-	historyPolicy //nolint:unused // aside.Of reads it
+	// History decides whether the history is dropped. The zero value assumes etcd's default quota.
+	History compactcopy.Policy
 
 	step func(name string) // tests: called before each step that a crash can come before
 }
