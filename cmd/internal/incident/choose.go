@@ -46,7 +46,7 @@ func Choose(masters []Master, w Wishes) Choice {
 		s.Point, s.Move = "", Move{}
 	}
 	s.readMove()
-	c := s.remembering(s.withV2Keys(s.clearing(s.supported(s.permitted(s.informed(s.next()))))))
+	c := s.remembering(s.withV2Keys(s.clearing(s.permitted(s.informed(s.next())))))
 	c.IsSuccession = s.Move != Move{}
 	if done != nil {
 		c.Restored = done.describe(w.PointFlags)
@@ -111,7 +111,7 @@ func insight(m Master) (n int) {
 	return n
 }
 
-// rank prefers the facts of a master that can read the store. Those of release 0.6.0 lack the clusters.
+// rank prefers the facts of a master that can read the store.
 func (s Store) rank() int {
 	switch {
 	case len(s.Clusters) > 0:

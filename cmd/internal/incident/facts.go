@@ -22,8 +22,6 @@ type Master struct {
 	Host string `json:"host"`
 	// Self is its member. It is zero on a machine that neither its settings nor the store make one.
 	Self Member `json:"member,omitzero"`
-	// IsOlder reports that the machine has release 0.6.0, which omits some facts and lacks some steps.
-	IsOlder bool `json:"-"`
 	// Foreign is why steward must not change this machine; "" if it may.
 	Foreign string `json:"foreign,omitempty"`
 	// ForeignAdvice is set if a change of etcd's layout ends that.
@@ -60,10 +58,8 @@ type Master struct {
 	Doubt *Cause `json:"doubt,omitempty"`
 	// Certificates is a fault of etcd's own.
 	Certificates *Cause `json:"certificates,omitempty"`
-	// Faults are what etcd's settings, its recent output and its restarts show. Complaint repeats the first
-	// for readers of release 0.6.0, unless etcd is down or has a quorum.
-	Faults    []Cause `json:"faults,omitempty"`
-	Complaint *Cause  `json:"complaint,omitempty"`
+	// Faults are what etcd's settings, its recent output and its restarts show.
+	Faults []Cause `json:"faults,omitempty"`
 	// HasControlPlane reports that the kubelet has manifests of Kubernetes' programs.
 	HasControlPlane bool `json:"has_control_plane,omitempty"`
 	// KubeletDown reports that nothing would start this machine's static pods.

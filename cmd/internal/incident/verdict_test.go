@@ -219,17 +219,12 @@ func TestMasterAndPodAgree(t *testing.T) {
 	}
 }
 
-// TestOlderMaster: the facts of release 0.6.0, which has no states, lead to the step that they led to there.
-func TestOlderMaster(t *testing.T) {
+// TestUnreadPlanRefuses: an open plan may be what has stopped the member.
+func TestUnreadPlanRefuses(t *testing.T) {
 	t.Parallel()
 	m := newWorld(damaged, running, running).look("m1")[0]
-	m.Store.State, m.Store.KitStatus, m.Store.Clusters = fact.Unread, fact.Status{}, nil
-	m.PlanStatus, m.Disk.SurplusStatus = fact.Status{}, fact.Status{}
-	if got := Choose([]Master{m.FromOlder()}, Wishes{}); got.Action != Rejoin {
-		t.Errorf("got %s: %s", got.Action, got.Found)
-	}
 	m.PlanStatus = fact.Failed(errOutage)
 	if got := Choose([]Master{m}, Wishes{}); got.Action != Refuse {
-		t.Errorf("with a failure that was sent: got %s: %s", got.Action, got.Found)
+		t.Errorf("got %s: %s", got.Action, got.Found)
 	}
 }

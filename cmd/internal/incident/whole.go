@@ -86,7 +86,7 @@ func (s *scene) describeWhole(side Side) string {
 	if len(s.Gone) > 0 && slices.ContainsFunc(s.Tried, func(a Attempt) bool { return a.Action == Remove }) {
 		text += s.describeSuccession()
 	}
-	return text + s.describeRemoved(side) + s.describeUnread() + s.describeOlder()
+	return text + s.describeRemoved(side) + s.describeUnread()
 }
 
 // describeSuccession returns "" without node kits, since a new machine then needs more than the card.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/fact"
 )
 
 // A cluster has sound data on all its members. The first ones end with a cause whenever they start.
@@ -58,7 +59,10 @@ func (c *cluster) look(masters int) (all []incident.Master) {
 				Configured: true, Revision: revision, Cluster: clusterID, Members: c.voters,
 			}
 		}
-		all = append(all, m.FromOlder())
+		none := fact.Found(false)
+		m.Store.State = fact.Found(c.stored).State
+		m.PlanStatus, m.Store.KitStatus, m.Disk.SurplusStatus = none, none, none
+		all = append(all, m)
 	}
 	return all
 }

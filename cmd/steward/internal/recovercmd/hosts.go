@@ -75,7 +75,7 @@ func (r *run) connect(ctx context.Context) error {
 		return nil
 	}
 	o := remote.Options{Person: r.person, Flags: r.SharedFlags(), Attended: r.Interactive()}
-	var lacking, differing []string
+	var lacking, older, newer []string
 	for _, name := range r.options.hosts {
 		if name == command.Hostname() && os.Geteuid() == 0 && platform.Linux {
 			r.masters = append(r.masters, &master{Worker: here, call: r.Call, name: name, close: func() {}})
@@ -90,29 +90,35 @@ func (r *run) connect(ctx context.Context) error {
 			r.report.Unreached = append(r.report.Unreached, name)
 		case errors.Is(err, remote.ErrNoSteward):
 			lacking = append(lacking, name)
-		case errors.Is(err, remote.ErrOtherRelease):
-			differing = append(differing, name)
+		case errors.Is(err, remote.ErrOlderRelease):
+			older = append(older, name)
+		case errors.Is(err, remote.ErrNewerRelease):
+			newer = append(newer, name)
 		default:
 			return err
 		}
 	}
-	return r.checkConnected(lacking, differing)
+	return r.checkConnected(lacking, older, newer)
 }
 
-func (r *run) checkConnected(lacking, differing []string) error {
-	var problems []error
-	if len(lacking) > 0 {
-		problems = append(problems, fmt.Errorf("%w on %s", remote.ErrNoSteward, strings.Join(lacking, ", ")))
+func (r *run) checkConnected(lacking, older, newer []string) error {
+	on := func(hosts []string, problem error) error {
+		if len(hosts) == 0 {
+			return nil
+		}
+		return fmt.Errorf("%w on %s", problem, strings.Join(hosts, ", "))
 	}
-	if len(differing) > 0 {
-		problems = append(problems, fmt.Errorf("%w on %s", remote.ErrOtherRelease, strings.Join(differing, ", ")))
-	}
-	if len(problems) > 0 {
+	err := errors.Join(on(lacking, remote.ErrNoSteward), on(older, remote.ErrOlderRelease),
+		on(newer, remote.ErrNewerRelease))
+	if err != nil {
 		advice := hint.F("install steward %s there", version.Get().Version)
+		if len(newer) > 0 {
+			advice = hint.F("install the steward of %s on this machine and on every master", newer[0])
+		}
 		if len(lacking) == 0 {
 			advice = hint.F("%s; or type on each master: %s", advice, hint.F("{steward recover}").Elsewhere())
 		}
-		return fail.New(fail.Usage, errors.Join(problems...), advice)
+		return fail.New(fail.Usage, err, advice)
 	}
 	if len(r.masters) == 0 {
 		return fail.New(fail.Failed, errors.New("no host can be reached"),

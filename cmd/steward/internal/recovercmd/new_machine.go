@@ -57,11 +57,7 @@ func membersIn(entries []string) int {
 func (r *run) noteUnusedCard() {
 	var configured []string
 	for _, m := range r.masters {
-		switch {
-		case !r.wishes.HasCard || !m.facts.Store.Configured || m.facts.CardUnwritten:
-		case m.facts.IsOlder:
-			r.Warn("using the settings of %s, which release 0.6.0 does not compare with the card", m.name)
-		default:
+		if r.wishes.HasCard && m.facts.Store.Configured && !m.facts.CardUnwritten {
 			configured = append(configured, m.name)
 		}
 	}

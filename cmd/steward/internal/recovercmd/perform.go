@@ -22,9 +22,6 @@ func (r *run) perform(ctx context.Context, c incident.Choice) error {
 		KitFlags: r.kitFlags(c), File: r.options.file, Leave: clientsTask(c),
 	}
 	on := r.named(c.On)
-	if step.Leave != "" && on[0].facts.IsOlder { // that release would drop the task
-		r.report.leave(step.Leave)
-	}
 	r.mayBeStopped = r.mayBeStopped || c.Action == incident.Stop
 	switch {
 	case c.Action == incident.Finish:

@@ -14,7 +14,7 @@ import (
 func (r *run) offerRevocations(ctx context.Context, on *master, present []string) error {
 	rep := &r.report
 	for _, lost := range slices.Compact(slices.Sorted(slices.Values(rep.lostHosts))) {
-		if lost == "" || !r.canDecide() || on.facts.IsOlder {
+		if lost == "" || !r.canDecide() {
 			continue
 		}
 		question := "Revoke the signing key of the lost " + term.Clean(lost) + " from now on? Its backups stay valid."

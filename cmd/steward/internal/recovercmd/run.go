@@ -107,12 +107,7 @@ func (r *run) choose(ctx context.Context, facts []incident.Master) incident.Choi
 	if (!isPlanned && c.Action != incident.AskMap) || r.wishes.NoLock {
 		return c
 	}
-	isOlder := func(m *master) bool { return m.facts.IsOlder }
-	able := slices.DeleteFunc(append(r.named(c.On), r.masters...), isOlder)
-	if len(able) == 0 {
-		return c
-	}
-	m := able[0]
+	m := append(r.named(c.On), r.masters...)[0]
 	out, _ := m.Do(ctx, task(local.ProbeLock), m.lent, ignorePlan) // the restore's plan checks again
 	r.wishes.NoLock = out.NoLock
 	return incident.Choose(facts, r.wishes)
@@ -285,10 +280,8 @@ func (r *run) asksItself(c incident.Choice) bool {
 // agree shows a step. It asks unless the person has agreed to one that can cost as much.
 func (r *run) agree(ctx context.Context, c incident.Choice) error {
 	weight := c.Action.Weight()
-	// A machine of release 0.6.0 can tell nothing before it has the card, which replaces no file.
-	isHarmless := c.Action == incident.ApplyCard && !r.named(c.On)[0].facts.CardUnwritten
 	isClearing := r.clearsUnannounced(c)
-	isCovered := (weight <= r.agreed || isHarmless) && !r.report.isNewLoss(c) && !isClearing
+	isCovered := weight <= r.agreed && !r.report.isNewLoss(c) && !isClearing
 	if isCovered && r.hasShown(c) {
 		return nil
 	}

@@ -57,7 +57,7 @@ type Secrets struct {
 	JoinCode   string         `json:"join_code,omitempty"`
 	// Card is the person's recovery card. It has no secret, but each request needs it.
 	Card string `json:"card,omitempty"`
-	// AzureSecret is that of [config.Options]. The agent of release 0.6.0 ignores it, and reads the file.
+	// AzureSecret is that of [config.Options].
 	AzureSecret string `json:"azure_secret,omitempty"`
 }
 

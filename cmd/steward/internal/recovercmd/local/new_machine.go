@@ -103,9 +103,7 @@ func (j *job) fetchURLs(ctx context.Context) error {
 // enrollSuccessor is enroll with a mark of the lost host, which a later run could not tell.
 func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
 	if j.Replaces == "" {
-		out, err := j.enroll(ctx)
-		out.Replaces = planner.KitHost(j.Call.StateDir()) // for a run of release 0.6.0
-		return out, err
+		return j.enroll(ctx)
 	}
 	lost, isMarked := marksOf(j.Call).read(lostMark)
 	if !isMarked {

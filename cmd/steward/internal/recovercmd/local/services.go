@@ -206,9 +206,3 @@ func surveyOwn(ctx context.Context, s *command.Session, e *host.Workload) []prob
 	}
 	return v.Answers
 }
-
-// isKeyless reports whether an etcd answers, and never had a key.
-func isKeyless(ctx context.Context, s *command.Session, e *host.Workload) bool {
-	isNew := func(a probe.Answer) bool { return a.Err == nil && a.Revision == 1 }
-	return slices.ContainsFunc(surveyOwn(ctx, s, e), isNew)
-}

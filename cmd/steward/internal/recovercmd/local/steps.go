@@ -158,7 +158,7 @@ func (j *job) comeBack(ctx context.Context) error {
 	case err != nil:
 		return err
 	case j.Action == incident.RestoreKit:
-		return j.steward(ctx, slices.Concat([]string{"restore", "kit"}, j.KitFlags, j.clearPackaged(ctx)))
+		return j.steward(ctx, slices.Concat([]string{"restore", "kit"}, j.KitFlags))
 	case j.Action == incident.Rejoin:
 		return j.rejoin(ctx)
 	case j.Action == incident.StartAdded:
@@ -184,21 +184,6 @@ func (j *job) clear(ctx context.Context) error {
 		return errors.New("etcd has got settings meanwhile, and was left as it is")
 	}
 	return errors.Join(j.noteEmpty(), restorecmd.SetDataAside(ctx, s))
-}
-
-// clearPackaged returns the flag that removes a package's own etcd from a kit's way, if that never had a key.
-// A run of release 0.6.0 does not ask for [Clear].
-func (j *job) clearPackaged(ctx context.Context) []string {
-	s, err := j.Session()
-	if err != nil || restorecmd.IsKitUnfinished(s) {
-		return nil
-	}
-	m := s.Machine()
-	e, err := m.Named(s.EtcdName())
-	if err != nil || !isKeyless(ctx, s, e) {
-		return nil
-	}
-	return []string{"--set-aside"}
 }
 
 func (j *job) rejoin(ctx context.Context) error {

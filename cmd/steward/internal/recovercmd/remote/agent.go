@@ -29,7 +29,7 @@ type Worker interface {
 func Serve(ctx context.Context, in io.Reader, out io.Writer,
 	begin func(flags []string, attended bool, person io.ReadWriter) (Worker, error),
 ) error {
-	_, err := fmt.Fprintln(out, greeting)
+	_, err := fmt.Fprintf(out, "%s%d\n", greetingPrefix, protocol)
 	if err != nil {
 		return err
 	}
@@ -52,10 +52,6 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer,
 		done := resultOf(unusable)
 		if unusable == nil {
 			done = perform(ctx, worker, w, person.replies)
-		}
-		done.Edition = edition
-		if first.Begin.Edition == 0 {
-			done.Facts = done.Facts.ForOlder()
 		}
 		err = errors.Join(person.flush(false), person.replies.send(reply{Result: &done}))
 		if err != nil {

@@ -40,9 +40,6 @@ func (h *Host) Close() { h.hangUp() }
 // Look returns what the machine knows.
 func (h *Host) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
 	done, err := h.work(ctx, nil, secrets, func(command.OpenPlan) {})
-	if done.Edition == 0 {
-		return done.Facts.FromOlder(), err
-	}
 	return done.Facts, err
 }
 

@@ -29,12 +29,10 @@ import (
 const (
 	// AgentName is the hidden command that ssh starts.
 	AgentName = "recover-agent"
-	// greeting is the agent's first line. A login script may print others before it. The number changes
-	// with the meaning of any message.
-	greeting       = greetingPrefix + "2"
+	// The agent's first line is greetingPrefix and protocol. A login script may print others before it.
 	greetingPrefix = "steward recover agent "
-	// edition grows when facts or steps are added. Release 0.6.0 sends none, and ignores unknown fields.
-	edition = 1
+	// protocol grows with any change of facts or steps, so that all masters of a run apply the same rules.
+	protocol = 3
 	// maxMessage bounds a line. The largest have a recovery card, or the findings of a cluster.
 	maxMessage = 4 << 20
 )
@@ -52,7 +50,6 @@ type beginning struct {
 	Flags []string `json:"flags,omitempty"`
 	// Attended says that questions will be answered.
 	Attended bool `json:"attended,omitempty"`
-	Edition  int  `json:"edition,omitempty"`
 }
 
 // work is a step; without one, a look.
@@ -72,7 +69,6 @@ type reply struct {
 }
 
 type result struct {
-	Edition int             `json:"edition,omitempty"`
 	Facts   incident.Master `json:"facts,omitzero"`
 	Outcome local.Outcome   `json:"outcome,omitzero"`
 	// Code is that with which the command would exit. Error and Hint are what it would print.

@@ -9,14 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"filippo.io/age"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -42,7 +40,7 @@ type asking struct {
 }
 
 func (*asking) Look(context.Context, local.Secrets) (incident.Master, error) {
-	disk := incident.Disk{State: incident.Sound, Index: 1<<63 + 1, Founded: time.Now()}
+	disk := incident.Disk{State: incident.Sound, Index: 1<<63 + 1}
 	return incident.Master{Disk: disk}, nil
 }
 
@@ -123,22 +121,6 @@ func TestAnswersPass(t *testing.T) {
 	choice, _ := errors.AsType[*command.ChoiceError](err)
 	if fail.ExitCode(err) != fail.Unsafe || choice == nil || !slices.Equal(choice.Answers, want) {
 		t.Errorf("got %v with %+v", err, choice)
-	}
-}
-
-// TestEditions: release 0.6.0 sends no edition, as a caller or as an agent.
-func TestEditions(t *testing.T) {
-	t.Parallel()
-	facts, err := connect(t, new(asking), new(listener)).Look(t.Context(), local.Secrets{})
-	if err != nil || facts.IsOlder || !facts.Disk.Founded.IsZero() {
-		t.Errorf("an older caller gets %+v, %v", facts, err)
-	}
-	const sent = `{"result":{"facts":{"host":"m2","store":{"configured":true,"revision":7}}}}`
-	h := &Host{requests: &sender[request]{to: io.Discard}, replies: newScanner(strings.NewReader(sent))}
-	h.hangUp = func() {}
-	facts, err = h.Look(t.Context(), local.Secrets{})
-	if err != nil || !facts.IsOlder || facts.Store.State != fact.Read {
-		t.Errorf("an older agent has %+v, %v", facts, err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,7 +25,8 @@ var (
 	// ErrUnreachable means that ssh could not log in. The host may be dead, or only silent.
 	ErrUnreachable  = errors.New("ssh cannot log in")
 	ErrNoSteward    = errors.New("steward is not installed")
-	ErrOtherRelease = errors.New("a release of steward that cannot work with this one is installed")
+	ErrOlderRelease = errors.New("an older steward, which cannot work with this one, is installed")
+	ErrNewerRelease = errors.New("a newer steward, which cannot work with this one, is installed")
 )
 
 // passwordPrompt is what sudo prints before it reads a password. The script adds a newline.
@@ -93,16 +95,20 @@ func Dial(ctx context.Context, name string, o Options) (*Host, error) {
 		return nil, cmp.Or(ctx.Err(), c.explain(err))
 	}
 	c.greeted()
-	return h, h.requests.send(request{Begin: &beginning{o.Flags, o.Attended, edition}})
+	return h, h.requests.send(request{Begin: &beginning{o.Flags, o.Attended}})
 }
 
 func awaitGreeting(lines *bufio.Scanner) error {
 	for lines.Scan() {
-		switch line := lines.Text(); {
-		case strings.HasSuffix(line, greeting):
+		_, number, isGreeting := strings.Cut(lines.Text(), greetingPrefix)
+		switch theirs, err := strconv.Atoi(number); {
+		case !isGreeting:
+		case err != nil, theirs > protocol:
+			return ErrNewerRelease
+		case theirs < protocol:
+			return ErrOlderRelease
+		default:
 			return nil
-		case strings.Contains(line, greetingPrefix):
-			return ErrOtherRelease
 		}
 	}
 	return io.EOF
@@ -255,6 +261,8 @@ func (c *connection) explain(cause error) error {
 	defer c.mu.Unlock()
 	said := strings.Join(c.said, " ")
 	switch code := c.cmd.ProcessState.ExitCode(); {
+	case errors.Is(cause, ErrOlderRelease), errors.Is(cause, ErrNewerRelease): // however ssh has ended
+		return cause
 	case c.refusal != nil:
 		return c.refusal
 	case code == exitSSH && withPort.MatchString(c.name):
@@ -264,8 +272,8 @@ func (c *connection) explain(cause error) error {
 		return ErrUnreachable
 	case code == exitNoSteward:
 		return ErrNoSteward
-	case code == exitUsage, errors.Is(cause, ErrOtherRelease):
-		return ErrOtherRelease
+	case code == exitUsage:
+		return ErrOlderRelease
 	}
 	return fail.New(fail.Usage, fmt.Errorf("cannot run steward as root on %s: %s", c.name, said),
 		c.advise(said))

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,15 +45,17 @@ func TestFailedLogins(t *testing.T) {
 	s := newStandIns(t)
 	s.install("id", "echo 1000")
 	s.install("sudo", `printf %s "$3" >&2; read password; [ "$password" = secret ] || exit 1; shift 3; exec "$@"`)
+	greets := func(number int) string { return fmt.Sprint("echo ", greetingPrefix, number, "; cat >/dev/null") }
 	for _, c := range []struct {
 		ssh, steward string
 		want         error
 	}{
 		{"echo No route to host >&2; exit 255", "", ErrUnreachable},
 		{"exit 111", "", ErrNoSteward},
-		{login, "echo unknown command >&2; exit 2", ErrOtherRelease},
-		{login, "echo " + greetingPrefix + "0; cat", ErrOtherRelease},
-		{login, "echo " + greeting + "; cat >/dev/null", nil},
+		{login, "echo unknown command >&2; exit 2", ErrOlderRelease},
+		{login, greets(protocol - 1), ErrOlderRelease},
+		{login, greets(protocol + 1), ErrNewerRelease},
+		{login, greets(protocol), nil},
 	} {
 		s.installSSH(c.ssh)
 		s.install("steward", c.steward)
