@@ -88,11 +88,6 @@ func TestPage(t *testing.T) {
 	d.awaitPage("lists", "Taken "+string(newest.ID), "backup list --all", "succeeded snapshot",
 		"Kept Until "+string(newest.ID), k.Note)
 	d.awaitPage("fleet", "1 of 1 cluster in need of attention", "warning main no backup was ever verified")
-	lab.Eventually(t, time.Minute, "the daemon is known to honour keeps", func() error {
-		host, _ := os.Hostname()
-		_, err := rp.Store().Head(t.Context(), "coordination/retention/keeps/"+host+".json")
-		return err
-	})
 
 	p, err := plan.New(plan.Plan{
 		Kind: "test", Title: "count", Cluster: fmt.Sprintf("%016x", put.Header.ClusterId), Made: time.Now(),

@@ -3,15 +3,13 @@ package compat
 import (
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
 
-// TestKeepBesidePrevious: the previous release shows and copies a keep, and its prune causes no warning.
-// The prune of a release up to 0.5.0 does.
+// TestKeepBesidePrevious: the previous release shows, honours and copies a keep, and finds no damage.
 func TestKeepBesidePrevious(t *testing.T) {
 	lab.Soak(t)
 	s, etcd := newReader(t), lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
@@ -22,7 +20,7 @@ func TestKeepBesidePrevious(t *testing.T) {
 	s.runSteward(t, "backup create --keep 90d --note", "before 1.35")
 	s.runSteward(t, "backup verify --all")
 	s.runSteward(t, "backup prune --yes")
-	remark := regexp.MustCompile(`(?i)coordination|not written by|ignored|damaged|older steward`)
+	remark := regexp.MustCompile(`(?i)coordination|not written by|ignored|damaged`)
 	copied := t.TempDir()
 	for _, try := range []struct {
 		by    site
@@ -32,7 +30,7 @@ func TestKeepBesidePrevious(t *testing.T) {
 		{previous, "backup create"},
 		{previous, "backup list"},
 		{previous, "backup verify --all"},
-		{previous, "backup prune --yes"},
+		{previous, "backup prune --yes --keep-last 1"},
 		{previous, "backup copy --to " + copied},
 		{previous, "backup verify --all --store " + copied},
 	} {
@@ -42,12 +40,7 @@ func TestKeepBesidePrevious(t *testing.T) {
 	}
 	for _, by := range []site{previous, s} {
 		for _, words := range []string{"backup list", "backup list --store " + copied} {
-			if out := by.expectExit(t, fail.OK, "before 1.35", words); strings.Contains(out, "older steward") {
-				t.Errorf("%s %s:\n%s", by.steward, words, out)
-			}
+			by.expectExit(t, fail.OK, "before 1.35", words)
 		}
 	}
-	// Those releases note their prune, but not that they honour keeps.
-	check(t, os.Remove(s.dir+"/store/main/coordination/retention/keeps.json"))
-	s.expectExit(t, fail.OK, "(?s)was that of an older steward.*before 1.35", "backup list")
 }

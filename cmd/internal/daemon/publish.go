@@ -84,9 +84,6 @@ func (p *publisher) publishIfDue(loop context.Context, now time.Time) {
 		p.log.Debug("findings not published", "error", err)
 		return
 	}
-	if p.stored.At.IsZero() {
-		pruning.NoteDaemon(ctx, p.repo.Repo, p.host)
-	}
 	p.stored = report
 }
 

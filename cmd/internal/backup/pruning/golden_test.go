@@ -38,17 +38,3 @@ func TestGoldenPolicy(t *testing.T) {
 		t.Errorf("the policies are %q, want %q", got, want)
 	}
 }
-
-// TestGoldenKeepNotes: the notes of 0.6.0 say that its prune and its daemon honour keeps.
-func TestGoldenKeepNotes(t *testing.T) {
-	ctx := t.Context()
-	r, recorded := openGolden(t, "e2003568")
-	if err := CheckKeeps(ctx, r, recorded); err != nil {
-		t.Error(err)
-	}
-	for _, key := range []string{keepsKey, daemonKey("m1")} {
-		if at, err := readNote(ctx, r, key, recorded); err != nil || at.IsZero() {
-			t.Errorf("%s has the time %v: %v", key, at, err)
-		}
-	}
-}

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
@@ -126,10 +125,6 @@ func TestIgnoredKeepIsRefused(t *testing.T) {
 			other.repo.Trust().Ring.Add(other.Pin(), trust.Host)
 			other.repo.Trust().Ring.Revoke(other.Pin().Key, time.Now().Add(-time.Hour))
 		},
-		"an older prune": func(master, _ machine) { putNote(master.Context(), master.repo, appliedKey, time.Now()) },
-		"an older daemon": func(master, _ machine) {
-			master.must(master.repo.Marks().PutFindings(master.Context(), marks.DaemonFindings{Host: "m1", At: time.Now()}))
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			master := newMachine(t, lastTwo)
@@ -142,9 +137,7 @@ func TestIgnoredKeepIsRefused(t *testing.T) {
 			if fail.ExitCode(err) != fail.Unsafe || !isAdvised || len(stored) > 0 {
 				t.Errorf("got %v and %d keeps, want a refusal that advises %q", errors.Join(err, listed), len(stored), way)
 			}
-			if !errors.Is(err, errOlder) {
-				master.must(master.keepThrough(master.repo.Store(), b))
-			}
+			master.must(master.keepThrough(master.repo.Store(), b))
 		})
 	}
 }

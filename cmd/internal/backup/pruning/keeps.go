@@ -10,60 +10,15 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/prune"
-	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
-
-// Releases up to 0.5.0 remove kept backups, and store no version. So later ones leave notes: keepsKey after a
-// prune, and daemonKey when a daemon has started.
-const keepsKey = object.CoordinationPrefix + "retention/keeps.json"
-
-func daemonKey(host string) string {
-	return object.CoordinationPrefix + "retention/keeps/" + host + ".json"
-}
-
-// NoteDaemon records that the prunes of a host's daemon honour keeps.
-func NoteDaemon(ctx context.Context, r *repo.Repo, host string) {
-	putNote(ctx, r, daemonKey(host), time.Now())
-}
-
-var errOlder = errors.New("an older steward prunes")
-
-// CheckKeeps returns why a prune may remove a kept backup; nil if the last prune honoured keeps, and so does
-// every daemon that may run the next one.
-func CheckKeeps(ctx context.Context, r *repo.Repo, now time.Time) error {
-	last, errLast := readNote(ctx, r, appliedKey, now)
-	honoured, errHonoured := readNote(ctx, r, keepsKey, now)
-	daemons, _, errDaemons := r.Marks().Findings(ctx)
-	if err := errors.Join(errLast, errHonoured, errDaemons); err != nil {
-		return fmt.Errorf("cannot tell which steward prunes: %w", err)
-	}
-	hardened := WasDenied(ctx, r)
-	for _, d := range daemons {
-		isMaster := d.Records || d.BackupMaxAge > 0
-		if at, _ := readNote(ctx, r, daemonKey(d.Host), now); at.IsZero() && (!hardened || !isMaster) {
-			return fail.Mark(fmt.Errorf("%s may prune, and its stewardd seems to be older", d.Host), errOlder)
-		}
-	}
-	id, _ := r.Identity()
-	switch {
-	case last.IsZero() && len(daemons) > 0 && now.Sub(id.Created) < retention.PruneGap: // none was due yet
-	case now.Sub(last) > retention.PruneGap:
-		return errors.New("cannot tell which steward prunes: the store notes no prune in the last eight days")
-	case last.After(honoured):
-		return fail.Mark(fmt.Errorf("the prune of %s was that of an older steward", term.Time(last)), errOlder)
-	}
-	return nil
-}
 
 // Keep stores a person's keep, and returns nil only if the backup exists and no prune will remove it. It
 // refuses a keep that the machine that prunes would ignore. It calls waiting if a prune is in the way.
@@ -114,10 +69,6 @@ func refuseIgnored(ctx context.Context, r *repo.Repo, k keep.Keep) error {
 	if isOutsider {
 		return fail.Refused(errors.New("the machines that prune do not trust this one, and would ignore its keep"),
 			hint.F("as root on a master: %s", again.Elsewhere()))
-	}
-	if err := CheckKeeps(ctx, r, k.At); errors.Is(err, errOlder) {
-		return fail.Refused(fmt.Errorf("%w; steward 0.5.0 and earlier remove kept backups", err),
-			hint.F("upgrade every machine that prunes, run {steward backup prune} on one, then: %s", again))
 	}
 	return nil
 }

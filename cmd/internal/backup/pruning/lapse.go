@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
@@ -35,13 +34,6 @@ func Check(ctx context.Context, r *repo.Repo, c *repo.Catalog, cfg *config.Confi
 	applied, err := readNote(ctx, r, appliedKey, now)
 	if err != nil || applied.After(since) {
 		return nil, err
-	}
-	// Released programs leave no note.
-	if applied.IsZero() && slices.ContainsFunc(c.Plans, func(id string) bool {
-		at := object.SnapshotID(id).Time()
-		return at.After(since) && !at.After(now.Add(object.SkewMax))
-	}) {
-		return nil, nil
 	}
 	denied, err := readNote(ctx, r, deniedKey, now)
 	if err != nil {

@@ -38,7 +38,6 @@ func TestPoliciesOfThoseThatPrune(t *testing.T) {
 		}
 	}
 	m1.publish("m1", daily90, 0)
-	NoteDaemon(t.Context(), m2.repo, "m2") // all that 0.6.0 leaves
 	want("m1: " + daily90Text)
 	m2.publish("m2", daily90, 0)
 	want("m1, m2: " + daily90Text)

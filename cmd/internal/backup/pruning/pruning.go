@@ -60,7 +60,6 @@ func Run(ctx context.Context, o backup.PruneOptions, typed ...Rule) (*backup.Pru
 	applied := res.Counting > 0 && (res.Removed > 0 || res.Unverified == 0 && Allowed(ctx, o.Repo) == nil)
 	if applied && !res.Full { // in a full store, the freed space is for the next backup
 		putNote(ctx, o.Repo, appliedKey, time.Now())
-		putNote(ctx, o.Repo, keepsKey, time.Now())
 	}
 	return res, prune.PlansOf(o.Repo).Expire(ctx, time.Now())
 }

@@ -123,14 +123,7 @@ func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo,
 	if kept[i].Until.Sub(k.Until) > time.Second {
 		s.Note("a longer keep stays; to shorten it, first: %s", hint.F("{steward backup release %s}", id))
 	}
-	warnOfOlderPrunes(ctx, s, r)
 	return kept[i], nil
-}
-
-func warnOfOlderPrunes(ctx context.Context, s *command.Session, r *repo.Repo) {
-	if err := pruning.CheckKeeps(ctx, r, time.Now()); err != nil {
-		s.Alert("%v; steward 0.5.0 and earlier remove kept backups", err)
-	}
 }
 
 func release(ctx context.Context, s *command.Session) error {
@@ -194,9 +187,6 @@ func keptLine(p *term.Page, k keep.Keep) { p.Line("%s is kept until %s", k.ID, t
 // listKept returns the kept backups that the store has, and warns of the others.
 func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog) ([]keep.Keep, error) {
 	kept, err := keep.InForce(ctx, r.Documents(), time.Now())
-	if len(kept) > 0 {
-		warnOfOlderPrunes(ctx, s, r)
-	}
 	return slices.DeleteFunc(kept, func(k keep.Keep) bool {
 		e, _ := lineage.WithArchive(c).Find(k.ID)
 		if !e.Complete() {
