@@ -15,8 +15,8 @@ import (
 )
 
 // A variant is a snapshot of a member that does not speak for its cluster. It is stored as a file that was
-// imported and set aside. So earlier releases too never restore it by default, join it with the change log,
-// or prune another backup for it.
+// imported and set aside. So it is never restored by default or joined with the change log, and no other
+// backup is pruned for it.
 
 // A variantError means that the member of a snapshot does not speak for its cluster.
 type variantError struct {

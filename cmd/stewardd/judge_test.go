@@ -103,7 +103,7 @@ var faults = []fault{
 				},
 			})
 			s.must(err)
-			s.schedule, s.prune = "never", yearly // or the daemon takes a signed one
+			s.schedule, s.prune = "never", yearly // or the schedule takes a signed one
 		},
 		findings: "warning signature", exit: 3, verdict: "Needs attention", state: fleet.Warning,
 		message: "WARNING signature", alerts: "EtcdBackupWarning", remedy: "backup create",

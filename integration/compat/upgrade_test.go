@@ -4,17 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/lab"
-	"etcd-steward/integration/machines"
 	"etcd-steward/internal/fail"
 )
 
@@ -88,28 +85,4 @@ func TestPlanWithoutCode(t *testing.T) {
 	if got := s.readPlanStatus(t).Phase; got != "abandoned" {
 		t.Errorf("the plan is %s", got)
 	}
-}
-
-// TestSnapshotAfterUpgrade starts the daemon on an unsigned backup that satisfies its schedule.
-func TestSnapshotAfterUpgrade(t *testing.T) {
-	t.Parallel()
-	s, etcd := newReader(t), lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
-	identity, err := age.GenerateX25519Identity()
-	check(t, err)
-	s.writeFile(t, "identity.txt", identity.String())
-	s.writeConfig(t, etcd.Endpoint(0), fmt.Sprintf("encryption: {recipients: [%s]}", identity.Recipient()))
-	check(t, os.Mkdir(s.dir+"/store", 0o700))
-	_, err = etcd.Client(t).Put(t.Context(), "/a", "first")
-	check(t, err)
-	s.runSteward(t, "backup create")
-	manifests, err := filepath.Glob(s.dir + "/store/main/*/snapshots/*/*.json")
-	check(t, err)
-	unsigned := regexp.MustCompile(`  "signature": .*\n`).ReplaceAllString(readFile(t, manifests[0]), "")
-	check(t, os.WriteFile(manifests[0], repotest.FixChecksum([]byte(unsigned)), 0o600))
-	s.expectExit(t, fail.Unsafe, "not signed", "keys get /a")
-
-	defer lab.Start(t, "stewardd", s.command(t, machines.Program(t, "cmd/stewardd"))).Stop()
-	lab.Eventually(t, time.Minute, "reading without an override", func() error {
-		return s.command(t, s.steward, "keys", "get", "/a").Run()
-	})
 }

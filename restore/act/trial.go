@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -43,20 +42,11 @@ func (s *Site) Try(ctx context.Context, b *cluster.Basis, own []string) error {
 		if j.index > 0 {
 			into = &b.Secondaries[j.index-1].Basis
 		}
-		// A master with an earlier release keeps the history, and compares Size with its quota.
-		var withHistory int64
-		t, err := tryRestore(ctx, j, own, func(ctx context.Context, db string, first revision.Revision) {
-			if st, err := os.Stat(db); err == nil {
-				withHistory = st.Size()
-			}
-			if j.site.Inspect != nil {
-				j.site.Inspect(ctx, db, first)
-			}
-		})
+		t, err := tryRestore(ctx, j, own, j.site.Inspect)
 		if err != nil {
 			return fmt.Errorf("trial restore: %w", err)
 		}
-		into.Trial, into.Size, j.basis.Trial = &t, max(t.Size, withHistory), &t
+		into.Trial, into.Size, j.basis.Trial = &t, t.Size, &t
 		return checkCapacity(j)
 	})
 }

@@ -81,7 +81,7 @@ type Basis struct {
 	// Grow are old members that are added again after the restore.
 	Grow []Member `json:"grow,omitempty"`
 
-	// Size is that of the database with its history, and DiskNeed what its rebuild takes, in bytes.
+	// Size is that of the database, and DiskNeed what its rebuild takes, in bytes.
 	Size     int64 `json:"size,omitempty"`
 	DiskNeed int64 `json:"disk_need,omitempty"`
 	// Trial is the result of a rebuild on the first machine; nil if that was skipped.

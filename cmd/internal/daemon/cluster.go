@@ -43,7 +43,6 @@ type cluster struct {
 	newKeyFile     string // of a signing key for backups that did not exist at the start
 	signersWarning string // the last one logged
 	ignored        int    // number of ignored objects already logged
-	signedChecked  bool   // by demandSigned
 	unencrypted    bool   // as the config demands
 	boot           verify.Boot
 	drillEtcd      []string

@@ -134,7 +134,6 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	if c.state.storeAnswered(h) {
 		c.log.Info("store reachable", "backups", h.backups)
 	}
-	c.demandSigned(catalog, h.newest)
 	if c.changes != nil && h.newest != nil {
 		c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
 		c.demandRepair(h)

@@ -8,12 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
-	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
 )
@@ -49,37 +44,6 @@ func TestExposedRoutes(t *testing.T) {
 					t.Errorf("%s with the names %v: status %d", r.URL, names, w.Code)
 				}
 			}
-		}
-	}
-}
-
-// TestDemandSigned has a snapshot of revision 5, and an unsigned segment of a master that is not upgraded.
-func TestDemandSigned(t *testing.T) {
-	r, err := repo.Open(t.Context(), repotest.StoreOf(t), "main")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Trusting(repotest.NewHost(t, "m1").Policy())
-	line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
-	for _, tc := range []struct {
-		snapshot trust.State
-		segment  object.Revision
-		want     bool
-	}{
-		{trust.Unsigned, 5, true},
-		{trust.Trusted, 6, true},
-		{trust.Trusted, 5, false},
-		{trust.Unknown, 5, false},
-	} {
-		c := &cluster{repo: repository{Repo: r}, state: newState().cluster("main"), maxAge: time.Hour}
-		m, _ := repotest.NewManifest(line, 5, repotest.Day)
-		m.Signed.State = tc.snapshot
-		catalog := &repo.Catalog{Segments: []object.Segment{{Timeline: line, First: 1, Last: tc.segment}}}
-		for round, want := range []bool{tc.want, false} {
-			if c.demandSigned(catalog, m); c.state.demands.pending() != want {
-				t.Errorf("%+v, round %d: demands %v", tc, round, c.state.demands.all())
-			}
-			c.state.demands.clear()
 		}
 	}
 }

@@ -151,18 +151,11 @@ func (a *Archive) NoteFile(ctx context.Context, file ArchivedFile) error {
 	t := file.Entry.Timeline
 	note := archiveNote{At: time.Now().UTC()}
 	dates := datesNote{At: note.At}
-	// Earlier releases know no archive. This note makes them set its files aside.
-	earlier := filesNote{Rank: SetAside}
 	for _, f := range a.Files {
 		if f.Entry.Timeline == t {
 			note.Files = append(note.Files, archivedNote{f.Entry.ID, f.FileFacts})
 			dates.Files = append(dates.Files, dateNote{f.Entry.ID, f.Time, f.Basis})
-			earlier.Files = append(earlier.Files, fileNote{f.Entry.ID, f.Time})
 		}
-	}
-	slices.SortFunc(earlier.Files, func(x, y fileNote) int { return cmp.Compare(x.ID, y.ID) })
-	if err := putNote(ctx, a.repo, noteKey(t, filesKind), filesKind, earlier); err != nil {
-		return err
 	}
 	if err := putNote(ctx, a.repo, noteKey(t, datesKind), datesKind, dates); err != nil {
 		return err

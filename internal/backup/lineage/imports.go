@@ -272,11 +272,5 @@ func (h *History) NoteImport(ctx context.Context, file Import) error {
 		}
 	}
 	note.Files = note.Files[max(0, len(note.Files)-filesMax):]
-	err := putNote(ctx, h.repo, noteKey(file.Timeline, filesKind), filesKind, note)
-	if err != nil || file.Rank != SetAside || file.FileTime.IsZero() {
-		return err
-	}
-	// Release c51bd0c4 knows only timelines of one file, and reads its time from here.
-	return putNote(ctx, h.repo, noteKey(file.Timeline, importKind), importKind,
-		importNote{FileTime: file.FileTime.UTC()})
+	return putNote(ctx, h.repo, noteKey(file.Timeline, filesKind), filesKind, note)
 }

@@ -41,9 +41,8 @@ type Healing struct {
 	// Healed is when it was last healed, and Cause what had happened to it.
 	Healed time.Time `json:"healed,omitzero"`
 	Cause  string    `json:"cause,omitempty"`
-	// Began is when the member began to join again. It is zero once that has a result. The released
-	// document has no field for it, so it is the date of an empty file.
-	Began time.Time `json:"-"`
+	// Began is when the member began to join again. It is zero once that has a result.
+	Began time.Time `json:"began,omitzero"`
 }
 
 // IsUnderWay reports whether the member is being healed, or was a moment ago.
@@ -53,14 +52,8 @@ func (h Healing) IsUnderWay(now time.Time) bool {
 
 func (d Healings) fileOf(cluster string) string { return filepath.Join(string(d), cluster+".json") }
 
-func (d Healings) beganFile(cluster string) string { return filepath.Join(string(d), cluster+".began") }
-
 // Read returns the zero value if there is no result yet.
 func (d Healings) Read(cluster string) (h Healing, _ error) {
-	began, err := os.Lstat(d.beganFile(cluster))
-	if err == nil {
-		h.Began = began.ModTime()
-	}
 	text, err := rootdir.ReadNamed(d.fileOf(cluster), maxDocument)
 	if errors.Is(err, fs.ErrNotExist) {
 		return h, nil
@@ -74,19 +67,16 @@ func (d Healings) Read(cluster string) (h Healing, _ error) {
 
 // Begin stores that the member is about to join again.
 func (d Healings) Begin(cluster string, now time.Time) error {
-	err := d.write(d.beganFile(cluster), nil)
-	if err != nil {
-		return err
-	}
-	return os.Chtimes(d.beganFile(cluster), now, now)
+	h, _ := d.Read(cluster) // a damaged file is replaced
+	h.Began = now.UTC()
+	return d.write(cluster, h)
 }
 
 // Record stores why the member is not healed, which is "" if it works. cause is "" unless it has just been.
 func (d Healings) Record(cluster, reason, cause string, now time.Time) error {
-	_ = os.Remove(d.beganFile(cluster)) // it counts only for a while anyway
-	last, _ := d.Read(cluster)          // a damaged file is replaced
+	last, _ := d.Read(cluster) // a damaged file is replaced
 	h := last
-	h.Reason = shorten(reason)
+	h.Reason, h.Began = shorten(reason), time.Time{}
 	switch {
 	case reason == "":
 		h.Waiting = time.Time{}
@@ -101,20 +91,17 @@ func (d Healings) Record(cluster, reason, cause string, now time.Time) error {
 		return nil
 	}
 	h.At = now.UTC()
-	text, err := json.Marshal(h)
-	if err != nil {
-		return err
-	}
-	return d.write(d.fileOf(cluster), text)
+	return d.write(cluster, h)
 }
 
-func (d Healings) write(file string, text []byte) error {
+func (d Healings) write(cluster string, h Healing) error {
+	text, err := json.Marshal(h)
 	//nolint:gosec // stewardd must enter it, whatever root's umask is
-	err := errors.Join(os.MkdirAll(string(d), 0o755), os.Chmod(string(d), 0o755))
+	err = errors.Join(err, os.MkdirAll(string(d), 0o755), os.Chmod(string(d), 0o755))
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(file, text, 0o644)
+	return atomicfile.Write(d.fileOf(cluster), text, 0o644)
 }
 
 func shorten(text string) string {

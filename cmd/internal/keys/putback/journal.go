@@ -16,8 +16,7 @@ import (
 	"etcd-steward/internal/rootdir"
 )
 
-// A Journal says how far an unfinished run has come. It is also a document of its own, named after the typed
-// command, so that this release and 0.4.0 can finish each other's runs.
+// A Journal says how far an unfinished run has come.
 type Journal struct {
 	Began    time.Time       `json:"began"`
 	Timeline object.Timeline `json:"timeline,omitzero"` // zero for a file, and beside LastRun.Snapshot
@@ -39,16 +38,8 @@ type LastRun struct {
 	// Ended is a revision that has all of the run's writes; 0 until it is finished.
 	Ended int64 `json:"ended_revision,omitempty"`
 
-	path, journalPath string
-	saved             time.Time
-}
-
-// A Request is a command as it was typed.
-type Request struct {
-	Cluster uint64
-	// Command is all of it. Selection is the part that selects keys, and Point the part that names the point.
-	Command, Selection, Point string
-	Overwrite                 bool
+	path  string
+	saved time.Time
 }
 
 const (
@@ -59,45 +50,25 @@ const (
 	savesApart   = time.Second
 )
 
-// OpenLastRun returns the last run on the keys of a request. Began is zero if there is none.
-func OpenLastRun(dir string, q Request) (*LastRun, error) {
-	pathOf := func(name string) string {
-		return filepath.Join(dir, fmt.Sprintf("%016x-%.12x.json", q.Cluster, sha256.Sum256([]byte(name))))
-	}
-	none := LastRun{path: pathOf(q.Selection), journalPath: pathOf(q.Command)}
-	j := none
-	err := readDocument(j.path, &j)
-	if err == nil && j.isExpired() {
-		j = none
-		j.Asked = q.Point
-		j.Overwrite = q.Overwrite
-		err = readDocument(j.journalPath, &j.Journal)
-	}
-	if j.isExpired() {
-		j = none
-	}
-	return &j, err
-}
-
-func (j *Journal) isExpired() bool { return time.Since(j.Began) > journalLife }
-
-// readDocument leaves the document unchanged if there is no file.
-func readDocument[T Journal | LastRun](path string, into *T) error {
+// OpenLastRun returns the last run on a selection of a cluster's keys. Began is zero if there is none.
+func OpenLastRun(dir string, cluster uint64, selection string) (*LastRun, error) {
+	path := filepath.Join(dir, fmt.Sprintf("%016x-%.12x.json", cluster, sha256.Sum256([]byte(selection))))
+	j := &LastRun{path: path}
 	data, err := rootdir.ReadFile(path, journalBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err == nil {
-		err = json.Unmarshal(data, into)
+		err = json.Unmarshal(data, j)
 	}
-	if err != nil {
-		return fmt.Errorf("read the journal %s: %w", path, err)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the journal %s: %w", path, err)
 	}
-	return nil
+	if time.Since(j.Began) > journalLife {
+		*j = LastRun{path: path}
+	}
+	return j, nil
 }
 
-// Paths are those of its files.
-func (j *LastRun) Paths() string { return j.path + " and " + j.journalPath }
+// Path is that of its file.
+func (j *LastRun) Path() string { return j.path }
 
 // Describes reports whether it has a run on the cluster whose revision is now. A cluster that is behind the
 // journal was restored since.
@@ -109,7 +80,7 @@ func (j *LastRun) Describes(now int64) bool {
 func (j *LastRun) Begin(asked string, overwrite bool, compared int64) {
 	*j = LastRun{
 		Journal: Journal{Began: time.Now().UTC(), Compared: compared},
-		Asked:   asked, Overwrite: overwrite, path: j.path, journalPath: j.journalPath,
+		Asked:   asked, Overwrite: overwrite, path: j.path,
 	}
 }
 
@@ -136,36 +107,20 @@ func (j *LastRun) IsUndoneBy(l *point.Located) bool {
 		(j.Ended == 0 || int64(l.Revision) < j.Ended)
 }
 
-// Save makes it durable. Without a run it has no file, and a finished run has no journal.
+// Save makes it durable. Without a run it has no file.
 func (j *LastRun) Save() error {
 	if j.Began.IsZero() {
-		return errors.Join(removeDocument(j.journalPath), removeDocument(j.path))
+		if err := os.Remove(j.path); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
 	}
 	data, err := json.Marshal(j)
 	if err != nil {
 		return err
 	}
 	j.saved = time.Now()
-	return errors.Join(j.saveJournal(), atomicfile.Write(j.path, data, 0o600))
-}
-
-func (j *LastRun) saveJournal() error {
-	if j.Ended > 0 {
-		return removeDocument(j.journalPath)
-	}
-	data, err := json.Marshal(j.Journal)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(j.journalPath, data, 0o600)
-}
-
-func removeDocument(path string) error {
-	err := os.Remove(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return atomicfile.Write(j.path, data, 0o600)
 }
 
 // Advance notes the last key that was dealt with. It saves only now and then: a write that is repeated fails

@@ -15,7 +15,7 @@ import (
 func TestJournal(t *testing.T) {
 	dir := t.TempDir()
 	open := func(cluster uint64, selection string) *LastRun {
-		j, err := OpenLastRun(dir, Request{Cluster: cluster, Command: "steward " + selection, Selection: selection})
+		j, err := OpenLastRun(dir, cluster, selection)
 		must(t, err)
 		return j
 	}
@@ -42,22 +42,16 @@ func TestJournal(t *testing.T) {
 	}
 }
 
-// TestReleasedJournal continues a run that 0.4.0 has begun.
-func TestReleasedJournal(t *testing.T) {
+// TestUnfinishedRunOfPreviousRelease has the file as 0.7.0 names and writes it.
+func TestUnfinishedRunOfPreviousRelease(t *testing.T) {
 	dir := t.TempDir()
-	q := Request{Cluster: 1, Command: "steward keys apply /a --overwrite", Selection: "/a", Overwrite: true}
-	path := fmt.Sprintf("%s/0000000000000001-%.12x.json", dir, sha256.Sum256([]byte(q.Command)))
-	began := time.Now().Format(time.RFC3339)
-	text := `{"began":"` + began + `","revision":7,"compared_revision":9,"after":"L2E="}`
+	path := fmt.Sprintf("%s/0000000000000001-%.12x.json", dir, sha256.Sum256([]byte("/a")))
+	text := `{"journal":{"began":"` + time.Now().Format(time.RFC3339) +
+		`","revision":7,"compared_revision":9,"after":"L2E="},"asked":"--to-revision 7","overwrite":true}`
 	must(t, os.WriteFile(path, []byte(text), 0o600))
-	j, err := OpenLastRun(dir, q)
+	j, err := OpenLastRun(dir, 1, "/a")
 	must(t, err)
 	if !j.Describes(9) || j.Revision != 7 || string(j.After) != "/a" || !j.Overwrite || j.Ended != 0 {
-		t.Fatalf("got %+v", j)
-	}
-	must(t, j.Finish(12))
-	_, err = os.Stat(path)
-	if !os.IsNotExist(err) {
-		t.Errorf("the finished run keeps its journal: %v", err)
+		t.Errorf("got %+v", j)
 	}
 }

@@ -46,10 +46,7 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	selection := fmt.Sprintf("%q %q %q", r.job.Range.Key, r.job.Range.End,
 		s.Repeat(&o.deletedAt, &o.deletedUntil, &o.file.Name, &s.Flags.Store))
 	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
-	last, err := putback.OpenLastRun(journalDir(s), putback.Request{
-		Cluster: uint64(r.cluster), Command: s.AsTyped(&s.Flags.Yes, &s.Flags.DryRun).String(),
-		Selection: selection, Point: asked, Overwrite: o.overwrite,
-	})
+	last, err := putback.OpenLastRun(journalDir(s), uint64(r.cluster), selection)
 	if err != nil {
 		return at, fail.Hint(err, "to begin anew, remove it")
 	}
@@ -58,7 +55,7 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	r.lastRun = last
 	r.journal = *last
 	if r.Resumed {
-		s.Note("finishing the run of %s; to begin anew, remove %s", term.Time(last.Began), last.Paths())
+		s.Note("finishing the run of %s; to begin anew, remove %s", term.Time(last.Began), last.Path())
 		return last.Point(at.Without), nil
 	}
 	if r.isRepeat { // after a printed repeat, the first command is still recognized

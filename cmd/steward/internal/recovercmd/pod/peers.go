@@ -40,7 +40,7 @@ type testimony struct {
 	State    incident.PeerState `json:"state"`
 	Token    string             `json:"token"`
 	Knows    []string           `json:"knows"`
-	// The fields above are those of release 0.5.0, so later facts travel as headers.
+	// These travel as headers, where the pods of 0.7.0 expect them.
 	name, cluster string
 }
 

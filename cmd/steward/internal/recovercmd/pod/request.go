@@ -31,7 +31,7 @@ type requestedPoint struct {
 	Flags []string `json:"flags"`
 }
 
-// A pointRequest has a file of its own. A release that knows no points would restore the newest instead.
+// A pointRequest is a request as it is stored.
 type pointRequest struct {
 	Request request        `json:"request"`
 	Point   requestedPoint `json:"point"`
@@ -40,6 +40,7 @@ type pointRequest struct {
 // requestAge is more than a kubelet's longest pause before a restart. A later incident needs a new answer.
 const requestAge = 15 * time.Minute
 
+// requestFile is where 0.7.0 leaves a request without a point.
 func (e *etcd) requestFile() string { return filepath.Join(e.own(), "request.json") }
 
 func (e *etcd) pointFile() string { return filepath.Join(e.own(), "request-point.json") }
@@ -71,10 +72,7 @@ func (e *etcd) writeRequest(r request) error {
 	if err := e.dropRequest(); err != nil {
 		return err
 	}
-	if len(r.point.Flags) > 0 {
-		return writeDocument(e.pointFile(), pointRequest{r, r.point})
-	}
-	return writeDocument(e.requestFile(), r)
+	return writeDocument(e.pointFile(), pointRequest{r, r.point})
 }
 
 func (e *etcd) dropRequest() error {
