@@ -133,7 +133,7 @@ soak-histories:
 SIMULATED = 2000
 REAL      = 100
 soak-lives: RUN = TestRandomLives
-soak-lives: tools test-programs bin/suite bin/tools/previous
+soak-lives: tools test-programs bin/suite
 	@STEWARD_LIVES=$(SIMULATED) $(SUITE) soak ./cmd/internal/simlives
 	@STEWARD_LIVES=$(REAL) $(SUITE) soak ./integration/lives
 fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/develop/testing.md)

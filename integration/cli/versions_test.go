@@ -1,11 +1,9 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -27,57 +25,53 @@ func (f *fleet) installVersion(m *machines.Machine, previous bool) {
 	}
 }
 
-// TestMachinesTwoVersions restores three masters that run this version and the previous one. First the
-// previous version makes the plan, and one master is upgraded in the middle of its part. Then this version
-// makes the plan.
-func TestMachinesTwoVersions(t *testing.T) {
+// TestUpgradeOfMasters follows docs/reference/upgrading.md from the previous release, one master after the
+// other. Meanwhile, each release restores the cluster with masters of the other, and --ssh is refused.
+func TestUpgradeOfMasters(t *testing.T) {
 	lab.Soak(t)
-	f := newFleet(t, 3, 3, machines.EtcdOptions{})
-	m1, m2, m3 := f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
-	f.installVersion(m1, true)
-	f.installVersion(m3, true)
-	f.startDaemon(m1)
-	good := f.makeMistake()
-
-	m1.WriteFile(t, ordealIdentity, f.identity.String()+"\n", 0o600, "")
-	first := m1.Exec(t, stewardArgs("restore", "plan", "--identity", ordealIdentity, "--yes", "--to-revision",
-		fmt.Sprint(good.Header.Revision))...)
-	var run []string
-	lab.Eventually(t, 2*time.Minute, "the plan's code is printed", func() error {
-		found := restoreCode.FindStringSubmatch(first.Tail(64 << 10))
-		if found == nil {
-			return errors.New(first.Tail(4 << 10))
-		}
-		run = append([]string{"env", "STEWARD_PLAN_CODE=" + found[1]},
-			stewardArgs("restore", "run", "--yes")...)
-		return nil
-	})
-	interrupted := m3.Exec(t, run...)
-	lab.Eventually(t, 2*time.Minute, "m3 has rebuilt its data and waits for m2", func() error {
-		if out := interrupted.Tail(64 << 10); !strings.Contains(out, "waiting for") {
-			return errors.New(out)
-		}
-		return nil
-	})
-	m3.Must(t, "pkill", "-9", "-x", "steward")
-	<-interrupted.Done()
-	f.installVersion(m3, false)
-	for _, p := range []*machines.Process{m3.Exec(t, run...), m2.Exec(t, run...), first} {
-		f.end(p)
+	f := newFleetWithoutStore(t, 4, 3, machines.EtcdOptions{})
+	for _, m := range f.n.Machines {
+		f.installVersion(m, true)
 	}
-	f.c.WaitHealthy(t)
-	got := f.keysAt(f.c.Client(t), 0)
-	if got.Count != good.Count || got.Header.ClusterId == good.Header.ClusterId {
-		t.Fatalf("cluster %x has %d keys, want a new one: %d", got.Header.ClusterId, got.Count, good.Count)
+	d := deskOf(f, 3)
+	m1, m2, m3 := d.c.Members[0], d.c.Members[1], d.c.Members[2]
+	upgrade := func(m *machines.Member) {
+		d.installVersion(m.Machine, false)
+		m.Systemctl(t, "restart", "stewardd")
+		d.write(m)
+		d.awaitStored(m)
+	}
+	rewind := func(planner, second, third *machines.Member) {
+		good, written := d.awaitStored(planner), d.written
+		d.write(planner)
+		d.awaitStored(planner)
+		d.written = written
+		d.recoversOnEach(fmt.Sprint("steward recover --to-revision ", good),
+			planner.Machine, second.Machine, third.Machine)
+		d.wantWhole(m1, m2, m3)
+	}
+	wantRefused := func(words string) {
+		t.Helper()
+		code, screen := d.outcome(d.begins(d.laptop, d.overSSH()))
+		if screen = strings.Join(strings.Fields(screen), " "); code != 2 || !strings.Contains(screen, words) {
+			t.Fatalf("got the exit code %d, want 2 and %q: %s", code, words, screen)
+		}
 	}
 
-	f.installVersion(m1, false)
-	m1.Systemctl(t, "restart", "stewardd")
-	f.installVersion(m2, true)
-	f.putRecorded(map[string]*machines.Cluster{"main": f.c}, "upgraded")
-	f.restoreAll()
-	f.c.WaitHealthy(t)
-	if got := f.keysAt(f.c.Client(t), 0); got.Count < good.Count || got.Header.Revision < 2_000_000_000 {
-		t.Errorf("%d keys at revision %d after the second restore", got.Count, got.Header.Revision)
+	upgrade(m1)
+	d.loseData(m3)
+	wantRefused("is installed on " + m1.Name + " ")
+	d.installVersion(d.laptop, false)
+	wantRefused("is installed on " + m2.Name + ", " + m3.Name)
+	if m3.Exists(t, m3.DataDir+"/member") {
+		t.Fatal("a refused run has repaired a member")
 	}
+	d.recovers(m3.Machine, "steward recover")
+	rewind(m1, m2, m3)
+	upgrade(m2)
+	rewind(m3, m1, m2)
+	upgrade(m3)
+	d.loseData(m2)
+	d.recovers(d.laptop, d.overSSH())
+	d.wantWhole(m1, m2, m3)
 }

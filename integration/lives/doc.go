@@ -12,8 +12,7 @@
 // Semicolons or lines separate events, and # begins a comment. After each event, running daemons get the time
 // to catch up, unless it ends in "!". A missing N is 0.
 //
-//	three, unpinned, previous  three masters; no pinned keys; the first daemon is of the previous release
-//	                           until etcd's data are replaced behind its back
+//	three, unpinned            three masters; no pinned keys
 //	version N, programs        etcd 3.N; the life needs the real programs
 //	put N, update N, delete N  write N new keys; change or delete key number N
 //	regrow N                   write until etcd is N revisions past the end of the history that it replaced

@@ -28,7 +28,7 @@ type verb struct {
 var setting = verb{0, func(*player, Event) {}}
 
 var verbs = map[string]verb{
-	"three": setting, "unpinned": setting, "previous": setting, "version": setting, "programs": setting,
+	"three": setting, "unpinned": setting, "version": setting, "programs": setting,
 	"five": setting, "network": setting, "defaults": setting,
 
 	"put":          {needsEtcd, (*player).putKeys},

@@ -12,7 +12,7 @@ type Range struct {
 	Days bool
 	// Races hurries some events.
 	Races bool
-	// Versions varies etcd, and adds daemons of the previous release.
+	// Versions varies etcd.
 	Versions bool
 }
 
@@ -81,7 +81,6 @@ func Generate(seed uint64, r Range) Life {
 	g.add("three|unpinned|||")
 	if r.Versions {
 		g.add("version 5|version 7|")
-		g.add("previous||||")
 	}
 	g.add("put 1|put 3|put 8")
 	if seed%10 == 0 { // the only backups come from a job that imports files

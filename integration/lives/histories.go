@@ -53,24 +53,8 @@ func (p *player) lastPoint() State {
 	return State{Revision: got.Revision, Keys: got.Data.Keys}
 }
 
-// upgrade ends the time of the previous release, so that this one meets a break in the log that it wrote.
-func (p *player) upgrade() {
-	site, ok := p.site.(Upgradable)
-	if !ok || !site.RunsPrevious() {
-		return
-	}
-	site.Upgrade()
-	if p.running[0] {
-		p.endDaemons(Event{Verb: "stop", N: 1})
-		p.site.Start(0)
-		p.running[0] = true
-		p.settle()
-	}
-}
-
 // replaceData starts etcd on other data, without telling the product.
 func (p *player) replaceData(change func()) {
-	p.upgrade()
 	before := p.lastPoint()
 	p.halt()
 	change()

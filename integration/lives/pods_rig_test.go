@@ -33,6 +33,8 @@ type podLayout struct {
 	namesAll, tls, password, walApart bool
 	// slowDNS makes each lookup take most of a second. wrapped puts a script between steward and etcd.
 	slowDNS, wrapped bool
+	// previous begins with the programs of the previous release.
+	previous bool
 }
 
 // A statefulSet has three members behind `steward member start`, each in a network of its own, and one
@@ -69,6 +71,7 @@ type statefulSet struct {
 // A pod is started again whenever it ends, as by a kubelet.
 type pod struct {
 	name, dir, address, endpoint, peerURL string
+	steward                               string
 	enter, command, env                   []string
 	cli                                   *clientv3.Client
 
@@ -109,7 +112,7 @@ func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *stateful
 	var endpoints []string
 	for i := range 4 {
 		p := &pod{name: fmt.Sprint("etcd-", i), address: s.wires.address(i), enter: s.enterPod(i)}
-		p.dir = filepath.Join(s.dir, p.name)
+		p.dir, p.steward = filepath.Join(s.dir, p.name), s.program("steward")
 		p.endpoint = fmt.Sprintf("%s://%s:2379", scheme, p.address)
 		p.peerURL = fmt.Sprintf("%s://%s.%s:2380", scheme, p.name, namespaces[0])
 		s.pods = append(s.pods, p)
@@ -127,15 +130,27 @@ func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *stateful
 	if s.tls { // the members take their own certificates
 		config += fmt.Sprintf("  tls: {ca: %s, cert: %s, key: %s}\n", s.ca.File, s.client.Cert, s.client.Key)
 	}
-	daemon := exec.Command(lab.Built("stewardd"), "--config", s.file("stewardd.yaml", config))
-	daemon.Env = append(slices.Clone(s.env), "STATE_DIRECTORY="+t.TempDir(), "CACHE_DIRECTORY="+t.TempDir())
-	s.daemon = lab.Start(t, "stewardd", daemon)
+	s.file("stewardd.yaml", config)
+	s.startDaemon()
 	for _, p := range s.pods {
 		s.configure(p, s.pods)
 	}
 	s.connect()
 	t.Cleanup(s.close)
 	return s
+}
+
+func (s *statefulSet) program(name string) string {
+	if s.previous {
+		return lab.Tool(s.t, "previous/"+name)
+	}
+	return lab.Built(name)
+}
+
+func (s *statefulSet) startDaemon() {
+	daemon := exec.Command(s.program("stewardd"), "--config", filepath.Join(s.dir, "stewardd.yaml"))
+	daemon.Env = append(slices.Clone(s.env), "STATE_DIRECTORY="+s.t.TempDir(), "CACHE_DIRECTORY="+s.t.TempDir())
+	s.daemon = lab.Start(s.t, "stewardd", daemon)
 }
 
 func (s *statefulSet) file(name, text string) string {
@@ -189,7 +204,7 @@ func (s *statefulSet) walOf(p *pod) string {
 }
 
 func (s *statefulSet) configure(p *pod, peers []*pod, flags ...string) {
-	p.command = slices.Concat([]string{lab.Built("steward"), "member", "start", "--new", "--restore"}, flags, []string{"--"})
+	p.command = slices.Concat([]string{p.steward, "member", "start", "--new", "--restore"}, flags, []string{"--"})
 	if s.wrapped {
 		p.command = append(p.command, "sh", "-c", `exec "$0" "$@"`)
 	}

@@ -74,6 +74,33 @@ func TestPodsPastPassword(t *testing.T) {
 	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), recoveryEvents[len(recoveryEvents)-2:])
 }
 
+// TestUpgradeOfPods replaces the previous release as a StatefulSet does, from the last pod to the first.
+// On the way, each release must recover the cluster with members of the other.
+func TestUpgradeOfPods(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	upgrade := func(i int) podEvent {
+		return podEvent{"upgrade", func(s *statefulSet, _ int) {
+			if s.previous {
+				s.previous = false
+				s.daemon.Stop()
+				s.startDaemon()
+			}
+			p := s.pods[i]
+			s.unschedule(p)
+			p.steward = s.program("steward")
+			s.configure(p, s.pods)
+			s.schedule(p)
+		}}
+	}
+	lose := func(i int) podEvent { return podEvent{"lose", func(s *statefulSet, _ int) { s.lose(i) }} }
+	leave := func(i int) podEvent { return podEvent{"lose-two", func(s *statefulSet, _ int) { s.loseTwo(i) }} }
+	layout := podLayout{version: "3.6", spelling: "variables", namesAll: true, previous: true}
+	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), []podEvent{
+		upgrade(2), lose(2), lose(0), leave(2), upgrade(1), leave(0), upgrade(0),
+	})
+}
+
 // TestRandomLivesOfPods plays STEWARD_LIVES lives of three events, each on another layout.
 func TestRandomLivesOfPods(t *testing.T) {
 	lab.Soak(t)
@@ -255,7 +282,7 @@ func (s *statefulSet) remove(p *pod) error {
 }
 
 func (s *statefulSet) try(in *pod, args ...string) (string, error) {
-	words := slices.Concat(in.enter, []string{lab.Built("steward")}, args)
+	words := slices.Concat(in.enter, []string{in.steward}, args)
 	cmd := exec.CommandContext(s.t.Context(), words[0], words[1:]...)
 	cmd.Env = in.env
 	out, err := cmd.CombinedOutput()
@@ -287,7 +314,7 @@ func (s *statefulSet) loseTwo(survivor int) {
 	s.schedule(lost...)
 	p := s.pods[survivor]
 	for _, waiting := range lost {
-		s.awaitSaid(waiting, "in the container of "+p.name+": "+lab.Built("steward")+" recover")
+		s.awaitSaid(waiting, "in the container of "+p.name+": "+waiting.steward+" recover")
 	}
 	s.allowFounding()
 	s.steward(p, "recover", "--yes")

@@ -24,7 +24,6 @@ import (
 
 // realSite has a directory and a host name for each machine.
 type realSite struct {
-	upgraded bool
 	*realEtcd
 	*realStore
 	t             testing.TB
@@ -189,21 +188,14 @@ func (s *realSite) SetOutage(out bool) {
 }
 
 func (s *realSite) Start(i int) {
-	m, programs := s.masters[i], s.programs
+	m := s.masters[i]
 	m.waits = s.outage // stewardd exits without the store's directory, and systemd tries again
 	if m.waits {
 		return
 	}
-	if i == 0 && s.RunsPrevious() {
-		programs = lab.Tool(s.t, "previous")
-	}
-	m.daemon = lab.Start(s.t, "stewardd-"+string(m.name), s.command(m.name, filepath.Join(programs, "stewardd")))
+	m.daemon = lab.Start(s.t, "stewardd-"+string(m.name), s.command(m.name, filepath.Join(s.programs, "stewardd")))
 	s.readStatus(m) // from then on, it handles signals
 }
-
-func (s *realSite) RunsPrevious() bool { return s.life.Has("previous") && !s.upgraded }
-
-func (s *realSite) Upgrade() { s.upgraded = true }
 
 func (s *realSite) Stop(i int, kill bool) {
 	m := s.masters[i]

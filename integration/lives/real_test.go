@@ -32,14 +32,6 @@ func TestRandomLivesOfMasters(t *testing.T) {
 	realRunner().PlayRandom(t, GenerateNetwork, 1, 30)
 }
 
-// A daemon of the previous release keeps the recorder's lease when it is cut off.
-func TestPreviousReleaseCutOff(t *testing.T) {
-	lab.Soak(t)
-	l, err := Parse("network; previous; put; start; stop 2; stop 3; put; start; cut masters 1; heal; mend")
-	check(t, err)
-	realRunner().Play(t, "life", l)
-}
-
 // The daemon that records has either side in its spool, and another daemon reads the other side late.
 func TestForcedDuringOutage(t *testing.T) {
 	lab.Soak(t)

@@ -156,10 +156,3 @@ type Copied interface {
 	// MoveCopy configures an empty location for it.
 	MoveCopy()
 }
-
-// An Upgradable site can run the previous release as its first daemon.
-type Upgradable interface {
-	RunsPrevious() bool
-	// Upgrade takes effect at that daemon's next start.
-	Upgrade()
-}

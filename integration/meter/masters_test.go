@@ -2,7 +2,6 @@ package meter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -60,40 +59,6 @@ func (r release) run(args string) string {
 		r.t.Fatalf("%s/steward %s: %v\n%s", r.programs, args, err, out)
 	}
 	return string(out)
-}
-
-// The variant is the newest backup, and has the highest revision.
-func TestVariantBesidePrevious(t *testing.T) {
-	lab.Soak(t)
-	etcd := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
-	put := func(key, value string) { forge.Must(etcd.ClientOf(t, 1).Put(t.Context(), key, value)) }
-	both := newReleases(t, etcd)
-	previous, current := both[0], both[1]
-	previous.dir = current.dir
-	put("/key", "the-right-value")
-	etcd.Diverge(t, 0, "the-right-value")
-	current.run("backup create")
-	put("/later", "1")
-	current.run("backup create --local")
-	expect := func(words ...string) {
-		t.Helper()
-		lab.Eventually(t, time.Minute, "the previous release reads the right side", func() error {
-			got := previous.run("keys get / --prefix")
-			if slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(got, w) }) {
-				return errors.New(got)
-			}
-			return nil
-		})
-	}
-	expect("the-right-value")
-	lab.Start(t, "stewardd", current.command("stewardd", ""))
-	put("/later", "recorded")
-	expect("the-right-value", "recorded")
-	previous.run("backup verify --all")
-	pruned := strings.Join(strings.Fields(previous.run("backup prune --dry-run --keep-last 1 -o json")), " ")
-	if !strings.Contains(pruned, `"last 1 of 1"`) || strings.Count(pruned, `"last 1 of 1 (imported)"`) != 2 {
-		t.Errorf("a variant takes the place of the backup: %s", pruned)
-	}
 }
 
 // writeDuring returns the slowest of the writes that a client makes meanwhile.
