@@ -58,8 +58,10 @@ type Master struct {
 	Doubt *Cause `json:"doubt,omitempty"`
 	// Certificates is a fault of etcd's own.
 	Certificates *Cause `json:"certificates,omitempty"`
-	// Faults are what etcd's settings, its recent output and its restarts show.
-	Faults []Cause `json:"faults,omitempty"`
+	// Faults are what etcd's settings, its recent output and its restarts show. Complaint repeats the first
+	// for scripts, unless etcd is down or has a quorum.
+	Faults    []Cause `json:"faults,omitempty"`
+	Complaint *Cause  `json:"complaint,omitempty"`
 	// HasControlPlane reports that the kubelet has manifests of Kubernetes' programs.
 	HasControlPlane bool `json:"has_control_plane,omitempty"`
 	// KubeletDown reports that nothing would start this machine's static pods.

@@ -87,6 +87,9 @@ func FindCauses(ctx context.Context, own examiner.Member, f *incident.Master) {
 	}
 	isStalled := !start.Down && ownSide(*f) == nil
 	f.Faults = append(f.Faults, start.Faults(ctx, setup.NewControl(m), isStalled)...)
+	if isStalled && len(f.Faults) > 0 {
+		f.Complaint = &f.Faults[0]
+	}
 }
 
 // ownSide returns nil unless a master's member is on a side with a quorum.
