@@ -142,7 +142,9 @@ func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *stateful
 
 func (s *statefulSet) program(name string) string {
 	if s.previous {
-		return lab.Tool(s.t, "previous/"+name)
+		path, err := filepath.EvalSymlinks(lab.Tool(s.t, "previous/"+name)) // as its hints name it
+		check(s.t, err)
+		return path
 	}
 	return lab.Built(name)
 }
