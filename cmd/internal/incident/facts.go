@@ -22,8 +22,6 @@ type Master struct {
 	Host string `json:"host"`
 	// Self is its member. It is zero on a machine that neither its settings nor the store make one.
 	Self Member `json:"member,omitzero"`
-	// IsOlder reports that the machine has release 0.6.0, which omits some facts and lacks some steps.
-	IsOlder bool `json:"-"`
 	// Foreign is why steward must not change this machine; "" if it may.
 	Foreign string `json:"foreign,omitempty"`
 	// ForeignAdvice is set if a change of etcd's layout ends that.
@@ -61,7 +59,7 @@ type Master struct {
 	// Certificates is a fault of etcd's own.
 	Certificates *Cause `json:"certificates,omitempty"`
 	// Faults are what etcd's settings, its recent output and its restarts show. Complaint repeats the first
-	// for readers of release 0.6.0, unless etcd is down or has a quorum.
+	// for scripts, unless etcd is down or has a quorum.
 	Faults    []Cause `json:"faults,omitempty"`
 	Complaint *Cause  `json:"complaint,omitempty"`
 	// HasControlPlane reports that the kubelet has manifests of Kubernetes' programs.
