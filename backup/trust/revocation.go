@@ -171,7 +171,7 @@ func (p *Policy) CheckOwnKey() error {
 		return nil
 	}
 	return fail.Refused(errors.New("this machine's signing key is revoked"),
-		hint.F("once it is clean, rename the file that trust.key_file names; then: {steward setup --join}"))
+		hint.F("once this master is clean, rename the file that trust.key_file names; then: {steward setup --join}"))
 }
 
 func (r *Ring) isOwnRevoked() bool {

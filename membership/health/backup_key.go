@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
 
@@ -12,8 +13,8 @@ type UntrustedKey struct {
 	Host, Key string
 	// Roster and List report that the configuration has a roster, or a list of allowed signers.
 	Roster, List bool
-	// Revoked reports that the key was trusted once.
-	Revoked bool
+	// Revoked is the refusal of a backup, if the key was trusted once.
+	Revoked error
 }
 
 // judgeOwnKey leaves stewardd ready: with a flag, these backups can be restored.
@@ -27,9 +28,8 @@ func (b backupJudge) judgeOwnKey() {
 		Evidence: fmt.Sprintf("no pin or roster has %s %s", k.Host, k.Key),
 	}
 	switch {
-	case k.Revoked:
-		f.Evidence = fmt.Sprintf("%s %s is revoked", k.Host, k.Key)
-		f.Next = hint.F("once this master is clean, rename the file that trust.key_file names; then: {steward setup --join}")
+	case k.Revoked != nil:
+		f.Evidence, f.Next = fmt.Sprintf("%s %s is revoked", k.Host, k.Key), fail.AdviceOf(k.Revoked)
 	case k.Roster:
 		f.Next = hint.F("with the join code: {steward setup --join}")
 	case k.List:

@@ -317,7 +317,10 @@ var backupCases = []judgeCase{
 		[]finding{{Warning, "key-untrusted", "", "m1 K", "trust add m1 K"}},
 	},
 	{
-		"a revoked key", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{Host: "m1", Revoked: true} },
+		"a revoked key", func(in *Input) {
+			refusal := fail.Refused(errors.New("revoked"), "rename the file")
+			in.Backup.UntrustedKey = &UntrustedKey{Host: "m1", Revoked: refusal}
+		},
 		[]finding{{Warning, "key-untrusted", "", "is revoked", "rename the file"}},
 	},
 	{

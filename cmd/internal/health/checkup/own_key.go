@@ -28,7 +28,7 @@ func (k *Checkup) untrustedKey(r reader) *health.UntrustedKey {
 	return &health.UntrustedKey{
 		Host: own.Host, Key: own.Key.String(),
 		Roster: p.RosterKey != trust.Key{}, List: len(k.Config.Trust.Operators) > 0,
-		Revoked: p.Ring.Revoked(own.Key),
+		Revoked: p.CheckOwnKey(),
 	}
 }
 

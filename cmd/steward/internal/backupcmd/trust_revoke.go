@@ -14,7 +14,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -63,11 +62,9 @@ func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) (err e
 		}
 	}
 	if s.Given(&o.codeFile) { // also if there is nothing to sign: a script must learn of a wrong path
-		raw, err := input.ReadArgument(ctx, o.codeFile, s.Stdin, command.MaxCodeText)
-		if err != nil {
-			return s.Usage("%s: %v", s.FlagName(&o.codeFile), err)
+		if o.code, err = s.ReadFile(ctx, &o.codeFile, command.MaxCodeText); err != nil {
+			return err
 		}
-		o.code = string(input.Text(raw))
 	}
 	known, err := openSigners(ctx, s)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -171,6 +172,15 @@ func (c *Call) Interactive() bool {
 }
 
 func (c *Call) isRelayed() bool { return c.Parent != nil && c.Parent.Relayed }
+
+// ReadFile returns the text of the file that a flag names, or of standard input.
+func (c *Call) ReadFile(ctx context.Context, flag *string, limit int64) (string, error) {
+	raw, err := input.ReadArgument(ctx, *flag, c.Stdin, limit)
+	if err != nil {
+		return "", c.Usage("%s: %w", c.FlagName(flag), err)
+	}
+	return string(input.Text(raw)), nil
+}
 
 // Typed waits for a person's input, or for the end of ctx.
 func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, error) {

@@ -47,11 +47,9 @@ func (r *run) readFiles(ctx context.Context) (err error) {
 		if !r.Given(f.flag) {
 			continue
 		}
-		text, err := input.ReadArgument(ctx, *f.flag, r.Stdin, input.MaxFile)
-		if err != nil {
-			return r.Usage("%s: %w", r.FlagName(f.flag), err)
+		if *f.into, err = r.ReadFile(ctx, f.flag, input.MaxFile); err != nil {
+			return err
 		}
-		*f.into = string(input.Text(text))
 	}
 	err = cmp.Or(r.parseFiles(keys), r.readAzureSecret())
 	if err != nil {

@@ -20,7 +20,6 @@ import (
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/input"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
@@ -279,7 +278,7 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 		a.Keys = u.typed.keys
 	case a.Keys != provision.Keys{}: // of an earlier try; standard input cannot be read again
 	case u.Given(&u.options.keysFile):
-		text, err := u.readSecretFile(ctx, &u.options.keysFile)
+		text, err := u.ReadFile(ctx, &u.options.keysFile, command.MaxCodeText)
 		if err != nil {
 			return err
 		}
@@ -325,13 +324,4 @@ func (u *setupRun) askKeys(ctx context.Context) error {
 		}
 		return nil
 	})
-}
-
-// readSecretFile reads the short file that a flag names, or standard input.
-func (u *setupRun) readSecretFile(ctx context.Context, flag *string) (string, error) {
-	text, err := input.ReadArgument(ctx, *flag, u.Stdin, command.MaxCodeText)
-	if err != nil {
-		return "", u.Usage("%s: %v", u.FlagName(flag), err)
-	}
-	return string(input.Text(text)), nil
 }

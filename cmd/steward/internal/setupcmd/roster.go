@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -35,7 +36,7 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 
 func (u *setupRun) readJoinCode(ctx context.Context) (code provision.Code, err error) {
 	if u.Given(&u.options.codeFile) {
-		text, err := u.readSecretFile(ctx, &u.options.codeFile)
+		text, err := u.ReadFile(ctx, &u.options.codeFile, command.MaxCodeText)
 		if err != nil {
 			return code, err
 		}
