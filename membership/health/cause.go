@@ -18,6 +18,7 @@ const (
 	causeForced     Cause = "forced member"
 	causeCutOff     Cause = "cut off"
 	causeNoPod      Cause = "no pod serves"
+	causeNoQuorum   Cause = "no quorum"
 )
 
 // An Obstacle keeps this machine's etcd from starting.

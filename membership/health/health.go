@@ -157,6 +157,7 @@ func Examine(in Input) (r Report) {
 	}
 	j.faults()
 	j.uniteCauses()
+	j.uniteNoQuorum()
 	j.uniteUnstored()
 	j.setAside()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -70,13 +71,27 @@ func (b backupJudge) notRecordedSince(through time.Time) string {
 	return nothingStored(term.Time(through)) + ": " + text
 }
 
+// uniteNoQuorum gives the cause of an outage of etcd to what stewardd cannot do meanwhile.
+func (j *judge) uniteNoQuorum() {
+	lead := slices.IndexFunc(j.found, func(f Finding) bool { return f.Kind == NoAnswer || f.Kind == QuorumLost })
+	if lead < 0 {
+		return
+	}
+	cause := cmp.Or(j.found[lead].Cause, causeNoQuorum)
+	lags := slices.ContainsFunc(j.found, func(f Finding) bool { return f.Kind == recordLag })
+	for i, f := range j.found {
+		if i == lead || f.Kind == recordLag || f.Kind == BackupStale && lags || f.Cause == causeJob+"etcd" {
+			j.found[i].Cause = cause
+		}
+	}
+}
+
 // uniteUnstored gives one cause to the symptoms of a store that fails, or of daemons that store nothing. Each
 // keeps its own advice, since it can outlast the cause.
 func (j *judge) uniteUnstored() {
-	isLag := func(f Finding) bool { return f.Kind == recordLag }
 	lead := slices.IndexFunc(j.found, func(f Finding) bool { return f.Cause == CauseUnstored })
 	if lead < 0 {
-		lead = slices.IndexFunc(j.found, isLag)
+		lead = slices.IndexFunc(j.found, func(f Finding) bool { return f.Kind == recordLag && f.Cause == "" })
 	}
 	if lead < 0 {
 		return
@@ -87,7 +102,7 @@ func (j *judge) uniteUnstored() {
 		if isJob || f.Severity > Info && slices.Contains(symptoms, f.Kind) {
 			j.found[i].Cause = CauseUnstored
 		}
-		if f.Kind == "daemon-none" && f.Severity > Info && isLag(j.found[lead]) {
+		if f.Kind == "daemon-none" && f.Severity > Info && j.found[lead].Kind == recordLag {
 			j.found[lead].advise(hint.Behind(&f, f.Next))
 		}
 	}

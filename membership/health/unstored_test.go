@@ -77,3 +77,34 @@ func TestStoredElsewhere(t *testing.T) {
 		}
 	}
 }
+
+// TestUnstoredWithoutEtcd checks that what an outage of etcd explains belongs to it, and nothing else does.
+func TestUnstoredWithoutEtcd(t *testing.T) {
+	rng := seed(t)
+	for range 200 {
+		since := now.Add(-time.Duration(6+rng.IntN(5000)) * time.Minute)
+		b := backedUp()
+		b.Newest, b.Through, b.Verified = since.Add(-time.Hour), since, since.Add(-time.Hour)
+		b.Recorder = pick(rng, nil, &Recorder{Started: since.Add(-day), Through: since, Limit: time.Minute})
+		b.WithoutDaemon = pick(rng, "", "m1")
+		in := Input{
+			Now: now, Backup: b, View: pick(rng, lost(well(3), 1, 2, 3), leaderless(lost(well(3), 2, 3))),
+			Obstacle: pick(rng, nil, &Obstacle{Text: "the disk is full"}),
+			Jobs: []FailingJob{
+				{Host: "m1", Job: "snapshot", Since: since, Reason: pick(rng, "etcd", "store-access-denied")},
+			},
+		}
+		found := Judge(in)
+		lead := found[0]
+		if lead.Cause == "" || !has(found, finding{Warning, recordLag, "", "", ""}) {
+			t.Fatalf("%s explains no record-lag in %s", lead.Kind, list(found))
+		}
+		for _, f := range found[1:] {
+			want := f.Kind == recordLag || f.Kind == BackupStale ||
+				f.Kind == "job-failing" && in.Jobs[0].Reason == "etcd"
+			if (want || f.Kind.OfBackups() || f.Kind == "job-failing") && want != (f.Cause == lead.Cause) {
+				t.Fatalf("%s has the cause %q in %s", f.Kind, f.Cause, list(found))
+			}
+		}
+	}
+}

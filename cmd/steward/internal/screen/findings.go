@@ -32,8 +32,9 @@ func PrintFindings(p *term.Page, all []health.Finding) {
 		p.Line("")
 		p.Line("%s", FindingTitle(f))
 		printEvidence(p, f)
+		isExplained := slices.ContainsFunc(group, func(f health.Finding) bool { return f.Kind != "job-failing" })
 		for _, other := range group[1:] {
-			if p.Wide || other.Cause != health.CauseUnstored || other.Kind != "job-failing" {
+			if p.Wide || !isExplained || other.Kind != "job-failing" {
 				printSymptom(p, other)
 			}
 		}
