@@ -40,14 +40,17 @@ func NamedBinding(ref kube.Ref, u tree.Map) Binding {
 	return Binding{}
 }
 
-// StoredBinding is BindingOf for an object of a backup. It decodes only claims and volumes.
-func StoredBinding(o *kube.Object) Binding {
+// StoredBinding is BindingOf for an object of a backup.
+func StoredBinding(o *kube.Object) Binding { return BindingOf(o.Ref, DecodeStorage(o)) }
+
+// DecodeStorage returns nil unless the object is a claim or a volume that can be decoded.
+func DecodeStorage(o *kube.Object) tree.Map {
 	if o.Is("", "persistentvolumeclaims") || o.Is("", "persistentvolumes") {
 		if u, err := o.Decode(); err == nil {
-			return BindingOf(o.Ref, u.Object)
+			return u.Object
 		}
 	}
-	return Binding{}
+	return nil
 }
 
 // Namespace is that of the claim.

@@ -95,18 +95,15 @@ func (f *Finder) forget(key string) {
 
 // readBinding reads a claim or a volume, also one that is released.
 func (d *Deletion) readBinding(o *kube.Object) {
-	if !o.Is("", "persistentvolumeclaims") && !o.Is("", "persistentvolumes") {
+	fields := converge.DecodeStorage(o)
+	if fields == nil {
 		return
 	}
-	u, err := o.Decode()
-	if err != nil {
-		return
-	}
-	fields := tree.Map(u.Object)
 	d.isBound = fields.Text("status.phase") == "Bound"
 	d.binding = converge.NamedBinding(o.Ref, fields)
 	// A StatefulSet can give its claims to their pods too, but puts the pod's name last.
-	for _, owner := range u.GetOwnerReferences() {
-		d.isEphemeral = d.isEphemeral || owner.Kind == "Pod" && strings.HasPrefix(o.Name, owner.Name+"-")
+	for _, owner := range fields.Items("metadata.ownerReferences") {
+		isPod := owner.Text("kind") == "Pod"
+		d.isEphemeral = d.isEphemeral || isPod && strings.HasPrefix(o.Name, owner.Text("name")+"-")
 	}
 }
