@@ -73,7 +73,8 @@ func (b backupJudge) notRecordedSince(through time.Time) string {
 
 // uniteNoQuorum gives the cause of an outage of etcd to what stewardd cannot do meanwhile.
 func (j *judge) uniteNoQuorum() {
-	lead := slices.IndexFunc(j.found, func(f Finding) bool { return f.Kind == NoAnswer || f.Kind == QuorumLost })
+	isDown := func(f Finding) bool { return f.Kind == NoAnswer || f.Kind == QuorumLost }
+	lead := slices.IndexFunc(j.found, isDown)
 	if lead < 0 {
 		return
 	}
