@@ -112,7 +112,8 @@ func (c *Controller) Launch(t lab.T) {
 		args = append(args, "--root-ca-file="+p.CA.File, "--flex-volume-plugin-dir="+p.dir+"/volume-plugins",
 			"--service-account-private-key-file="+p.ServiceAccountKey, "--pvclaimbinder-sync-period=2s")
 	} else {
-		// A pod whose claim is not bound yet waits for an event, or else five minutes: beyond Patience.
+		// The scheduler can retry a pod before its cache shows that the claim is bound (Kubernetes issue
+		// 73216). No further event follows, and the next try would come after five minutes: beyond Patience.
 		args = append(args, "--pod-max-in-unschedulable-pods-duration=10s")
 	}
 	c.supervise(t, p.APIServers[0].Host, lab.KubeTool(t, c.name), args...)
