@@ -12,8 +12,10 @@ import (
 	"etcd-steward/internal/plaintext"
 )
 
-func main() {
+func main() { start(app.Defaults()) }
+
+func start(o app.Options) {
 	// net/http logs to the screen if a port for gRPC alone greets it before it has asked for the metrics.
 	log.SetOutput(io.Discard)
-	plaintext.Main(func() fail.Code { return app.Run(app.Defaults(), os.Args[1:]) })
+	plaintext.Main(func() fail.Code { return app.Run(o, os.Args[1:]) })
 }

@@ -20,11 +20,15 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 )
 
 func TestMain(m *testing.M) {
+	if self, _ := os.Executable(); strings.HasSuffix(self, machines.HurriedPath) {
+		hurriedSteward()
+	}
 	lab.RunAtOnce(4)
 	testscript.Main(m, map[string]func(){
 		"steward": confinedSteward, "planner": planner, "losses": losses, mortalName: mortalSteward,

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -138,14 +139,22 @@ func TestScheduledDefragYields(t *testing.T) {
 	}})
 	must(err)
 	must(runner.Open(ctx, p))
-	d := r.start(defragging("m1", "allow_single_member: true"))
+	s := defragging("m1", "allow_single_member: true")
+	s.more = strings.Replace(s.more, "5s", "1s", 1)
+	d := r.start(s)
 	d.awaitLog(time.Minute, "attempt failed.*job=defrag.*"+p.ID+" is open")
 
 	pause := marks.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour), Reason: "disks"}
 	must(r.repo("lab").Marks().PutPause(ctx, pause))
 	d.awaitMetric(time.Minute, "steward_paused_until_timestamp_seconds", func(v float64) bool { return v > 0 })
 	must(runner.Run(ctx, p, "m9"))
-	time.Sleep(6 * time.Second) // a tick
+	before := len(d.log())
+	lab.Eventually(t, time.Minute, "a tick after the plan is postponed", func() error {
+		if since := d.log()[before:]; !regexp.MustCompile("tick postponed.*job=defrag").MatchString(since) {
+			return errors.New(since)
+		}
+		return nil
+	})
 	if len(r.fragmented()) == 0 {
 		t.Fatalf("defragmented during a plan or a pause:\n%s", d.log())
 	}

@@ -110,6 +110,13 @@ func stewardArgs(args ...string) []string {
 	return append(append(all, "steward"), args...)
 }
 
+// hurry shortens steward's waits on all machines.
+func (f *fleet) hurry() {
+	for _, m := range f.n.Machines {
+		m.HurrySteward(f.t)
+	}
+}
+
 // run runs steward on a machine, and expects an exit code.
 func (f *fleet) run(code int, m *machines.Machine, args ...string) machines.Result {
 	f.t.Helper()
@@ -293,6 +300,7 @@ func TestMachinesReplace(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{Flavour: machines.DropIn})
+	f.hurry()
 	m1, lost, burnt := f.n.Machines[0], f.c.Members[2], f.c.Members[1]
 	cli := f.c.Client(t, f.c.Members[0].Endpoint)
 	w := machines.Write(t, f.c.ClientConfig(t, f.c.Endpoints()[:2]...), machines.WriterOptions{})

@@ -95,6 +95,7 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	}
 	o := machines.EtcdOptions{Flavour: machines.Debian, PlainHTTP: !s.tls}
 	f := newFleetWithoutStore(t, masters+1+lost, masters, o)
+	f.hurry()
 	spare := f.n.Machines[masters+1:]
 	f.noLock = s.noLock
 	for _, m := range f.c.Members {
@@ -126,6 +127,7 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 		} else {
 			old.Wipe(t)
 			old.InstallSteward(t)
+			old.HurrySteward(t)
 		}
 		name := old.Name
 		if s.newName {

@@ -29,6 +29,7 @@ func TestTwoEtcds(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	f := newTwoEtcds(t)
+	f.hurry()
 	f.setUpMainAlone()
 	f.setUpBoth()
 	f.replaceFirstMachine()

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
 )
 
 // A podLayout is how a life's members are set up.
@@ -49,6 +50,8 @@ type statefulSet struct {
 	// spare is the only pod of a second installation.
 	spare  *pod
 	daemon *lab.Process
+	// program is the pods' steward.
+	program string
 	// store is the URL of the store, and bucket its directory.
 	store, bucket string
 	env           []string
@@ -93,7 +96,7 @@ clusters:
 func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *statefulSet {
 	lab.NeedRoot(t)
 	s := &statefulSet{podLayout: layout, t: t, random: random, wires: newWires(t, 4), dir: t.TempDir()}
-	s.foundings = 1
+	s.foundings, s.program = 1, machines.HurriedSteward(t)
 	s3 := lab.StartS3(t, lab.S3Options{Host: s.wires.address(testHost), PlainHTTP: true})
 	s.env = []string{
 		"AWS_ACCESS_KEY_ID=" + s3.Access, "AWS_SECRET_ACCESS_KEY=" + s3.Secret, "AWS_EC2_METADATA_DISABLED=true",
@@ -189,7 +192,7 @@ func (s *statefulSet) walOf(p *pod) string {
 }
 
 func (s *statefulSet) configure(p *pod, peers []*pod, flags ...string) {
-	p.command = slices.Concat([]string{lab.Built("steward"), "member", "start", "--new", "--restore"}, flags, []string{"--"})
+	p.command = slices.Concat([]string{s.program, "member", "start", "--new", "--restore"}, flags, []string{"--"})
 	if s.wrapped {
 		p.command = append(p.command, "sh", "-c", `exec "$0" "$@"`)
 	}

@@ -51,7 +51,7 @@ var recoveryEvents = []podEvent{
 	{"older-users", (*statefulSet).olderUsers},
 }
 
-// TestPods plays each event once. The loss of all volumes waits for a minute and a half.
+// TestPods plays each event once.
 func TestPods(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -59,7 +59,7 @@ func TestPods(t *testing.T) {
 	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), podEvents)
 }
 
-// TestPodsWithPerson leaves the events that wait for a minute and a half to the soak.
+// TestPodsWithPerson leaves two of the slowest events to the soak.
 func TestPodsWithPerson(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -255,7 +255,7 @@ func (s *statefulSet) remove(p *pod) error {
 }
 
 func (s *statefulSet) try(in *pod, args ...string) (string, error) {
-	words := slices.Concat(in.enter, []string{lab.Built("steward")}, args)
+	words := slices.Concat(in.enter, []string{s.program}, args)
 	cmd := exec.CommandContext(s.t.Context(), words[0], words[1:]...)
 	cmd.Env = in.env
 	out, err := cmd.CombinedOutput()
@@ -287,7 +287,7 @@ func (s *statefulSet) loseTwo(survivor int) {
 	s.schedule(lost...)
 	p := s.pods[survivor]
 	for _, waiting := range lost {
-		s.awaitSaid(waiting, "in the container of "+p.name+": "+lab.Built("steward")+" recover")
+		s.awaitSaid(waiting, "in the container of "+p.name+": "+s.program+" recover")
 	}
 	s.allowFounding()
 	s.steward(p, "recover", "--yes")

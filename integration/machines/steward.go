@@ -30,6 +30,35 @@ func (m *Machine) InstallSteward(t lab.T) {
 	m.Script(t, "systemd-sysusers; systemd-tmpfiles --create steward.conf; systemctl daemon-reload")
 }
 
+// HurriedPath ends the path at which the test program of cmd/steward is steward with shorter waits. Unlike a
+// variable, a path holds through ssh and systemd. `recover` finds a waiting pod by the program's name.
+const HurriedPath = "/hurried/steward"
+
+// HurriedSteward returns the path of that program. The soak keeps the real one, and so the real waits.
+func HurriedSteward(t lab.T) string {
+	t.Helper()
+	if lab.Soaking() {
+		return lab.Built("steward")
+	}
+	path := t.TempDir() + HurriedPath
+	out, err := exec.CommandContext(t.Context(), "install", "-D", TestsOf(t, "cmd/steward"), path).CombinedOutput()
+	if err != nil {
+		t.Fatalf("install %s: %v\n%s", path, err, out)
+	}
+	return path
+}
+
+// HurrySteward replaces the installed steward by [HurriedSteward].
+func (m *Machine) HurrySteward(t lab.T) {
+	t.Helper()
+	if !lab.Soaking() {
+		const path = "/usr/local" + HurriedPath
+		m.Must(t, "mkdir", "-p", filepath.Dir(path))
+		m.Install(t, TestsOf(t, "cmd/steward"), path)
+		m.Must(t, "ln", "-sf", path, "/usr/local/bin/steward")
+	}
+}
+
 // copyTree lays the files of a directory over the machine's disk.
 func (m *Machine) copyTree(t lab.T, dir string) {
 	t.Helper()

@@ -178,6 +178,7 @@ func (r *runner) runTick(ctx context.Context, at span) {
 			return
 		}
 		if r.isPaused(ctx) {
+			r.log.Debug("tick postponed by the pause", "tick", tick)
 			if !r.waitWithin(ctx, at, pausePoll) {
 				return
 			}

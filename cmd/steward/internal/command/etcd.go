@@ -99,7 +99,7 @@ func (s *Session) Site() (*act.Site, error) {
 	}
 	m := s.Machine()
 	return &act.Site{
-		Access: access, Backup: s.BackupNow, Identities: s.IdentitiesOrAsk,
+		Access: access, Backup: s.BackupNow, Identities: s.IdentitiesOrAsk, Pace: s.Pace.Members,
 		Ask: func(ctx context.Context, question string) bool { // --yes was meant for the plan
 			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s.Call, question) == nil
 		},

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plaintext"
+	"etcd-steward/membership/act"
 )
 
 const program = "steward"
@@ -28,8 +29,17 @@ type Env struct {
 	AuditLimit time.Duration
 	// PlanHook is the Hook of the runners of plans.
 	PlanHook func(point string)
+	// Pace is zero in the real program. No flag or variable sets it.
+	Pace Pace
 	// Parent is set if the command is a step of another one.
 	Parent *Parent
+}
+
+// Pace lets the test program shorten the waits that keep a cluster safe. A zero field means the normal wait.
+type Pace struct {
+	Members  act.Pace
+	Recently time.Duration // in the place of incident.Recently
+	Grace    time.Duration // in the place of lineage.Grace, where setup asks whether another cluster runs
 }
 
 const defaultAuditLimit = 2 * time.Second

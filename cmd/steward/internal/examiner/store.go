@@ -72,6 +72,7 @@ func Store(ctx context.Context, s *command.Session, which Stores) StoreFacts {
 		unread := incident.Store{Configured: true, Problem: err.Error(), Advice: advice}
 		return StoreFacts{Store: unread, Err: err}
 	}
+	f.Recording = time.Since(f.AsOf) < cmp.Or(s.Pace.Recently, incident.Recently)
 	return f
 }
 
@@ -177,7 +178,6 @@ func (f *StoreFacts) describe(ctx context.Context, at *point.Located) {
 	f.AsOf = at.AsOf
 	f.Cluster = incident.ID(uint64(at.Timeline.Cluster))
 	f.Timeline = at.Timeline.String()
-	f.Recording = time.Since(at.AsOf) < incident.Recently
 	noted := len(at.Notes)
 	at.ReadMembers(ctx)
 	if len(at.Notes) > noted {

@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -34,7 +35,7 @@ func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
 	}
 	// The revision must be newer than the marks that it is compared with.
 	if c, ok := lineage.Ask(ctx, u.lookAtEtcd, command.Hostname()); ok {
-		if err := h.Yield(ctx, c, h.Cause(c), lineage.Grace); err != nil {
+		if err := h.Yield(ctx, c, h.Cause(c), cmp.Or(u.Pace.Grace, lineage.Grace)); err != nil {
 			return err
 		}
 	}
