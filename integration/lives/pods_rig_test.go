@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
 )
 
 // A podLayout is how a life's members are set up.
@@ -51,6 +52,8 @@ type statefulSet struct {
 	// spare is the only pod of a second installation.
 	spare  *pod
 	daemon *lab.Process
+	// hurried is this tree's steward for the pods.
+	hurried string
 	// store is the URL of the store, and bucket its directory.
 	store, bucket string
 	env           []string
@@ -96,7 +99,7 @@ clusters:
 func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *statefulSet {
 	lab.NeedRoot(t)
 	s := &statefulSet{podLayout: layout, t: t, random: random, wires: newWires(t, 4), dir: t.TempDir()}
-	s.foundings = 1
+	s.foundings, s.hurried = 1, machines.HurriedSteward(t)
 	s3 := lab.StartS3(t, lab.S3Options{Host: s.wires.address(testHost), PlainHTTP: true})
 	s.env = []string{
 		"AWS_ACCESS_KEY_ID=" + s3.Access, "AWS_SECRET_ACCESS_KEY=" + s3.Secret, "AWS_EC2_METADATA_DISABLED=true",
@@ -145,6 +148,9 @@ func (s *statefulSet) program(name string) string {
 		path, err := filepath.EvalSymlinks(lab.Tool(s.t, "previous/"+name)) // as its hints name it
 		check(s.t, err)
 		return path
+	}
+	if name == "steward" {
+		return s.hurried
 	}
 	return lab.Built(name)
 }

@@ -51,7 +51,7 @@ var recoveryEvents = []podEvent{
 	{"older-users", (*statefulSet).olderUsers},
 }
 
-// TestPods plays each event once. The loss of all volumes waits for a minute and a half.
+// TestPods plays each event once.
 func TestPods(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -59,7 +59,7 @@ func TestPods(t *testing.T) {
 	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), podEvents)
 }
 
-// TestPodsWithPerson leaves the events that wait for a minute and a half to the soak.
+// TestPodsWithPerson leaves two of the slowest events to the soak.
 func TestPodsWithPerson(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
