@@ -57,7 +57,7 @@ func (c *copier) copyDocuments(ctx context.Context, out *Copied) error {
 		return err
 	}
 	if err := roster.CopyTo(ctx, c.o.From.Documents(), c.o.To.Documents()); !sealed.Unusable(err) {
-		return err
+		return sealed.ExceptRefusal(err)
 	}
 	return nil // the backups matter more
 }

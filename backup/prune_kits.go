@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/prune"
+	"etcd-steward/backup/repo/sealed"
 )
 
 // kitVersion is a version of a node kit as a listing shows it.
@@ -39,6 +40,9 @@ func (o *PruneOptions) decideKits(ctx context.Context, res *PruneResult, c *repo
 	for _, v := range kitVersions(c) {
 		switch {
 		case found[v.Host]:
+			if _, err := kits.Of(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{}); sealed.IsRefusal(err) {
+				return err
+			}
 			v.removal.Why = "older than the oldest backup's"
 			res.Kits = append(res.Kits, v.removal)
 		case v.manifest && !v.at.After(oldest):

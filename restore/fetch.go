@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"etcd-steward/backup/changes"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
@@ -127,8 +126,7 @@ func (p *Plan) otherSnapshot(ctx context.Context, l *point.Located) (object.Snap
 // newer format, are the same everywhere, and their errors have hints of their own.
 func isDamage(ctx context.Context, err error) bool {
 	_, about := damage.Of(ctx, err)
-	return about && !errors.Is(err, store.Unreadable) && !errors.Is(err, sealed.ErrNewerFormat) &&
-		!errors.Is(err, changes.ErrNewerFormat)
+	return about && !errors.Is(err, store.Unreadable) && !errors.Is(err, sealed.ErrNewerFormat)
 }
 
 // reportDamage adds an exit code and a hint to an error about a stored object.

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 )
 
 // ErrDamaged is returned for a segment that is not what a recorder wrote.
 var ErrDamaged = errors.New("segment is damaged")
 
 // ErrNewerFormat is returned for a segment of a newer format, about which nothing may be concluded.
-var ErrNewerFormat = errors.New("written in a newer format than this program knows")
+var ErrNewerFormat = sealed.Refusal(sealed.ErrNewerFormat)
 
 // TimeMark says that Revision was the newest that the recorder had seen at Time, by its clock. Revision is
 // one below the segment's first if nothing had changed since the segment before.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"strings"
 )
 
 // Decoder reads one segment's content, one record at a time. Nothing is proven before the end record: if you
@@ -60,7 +61,8 @@ func (d *Decoder) readHeader() error {
 	}
 	if string(line) != magic {
 		if v, ok := bytes.CutPrefix(line, []byte(magicStem)); ok && v[0] >= '1' && v[0] <= '9' {
-			return ErrNewerFormat
+			return fmt.Errorf("%w (%q; it reads %q): upgrade steward", ErrNewerFormat, bytes.TrimSpace(line),
+				strings.TrimSpace(magic))
 		}
 		return damaged("it does not begin with %q", magic)
 	}

@@ -35,7 +35,7 @@ func Errorf(format string, a ...any) error { return Found(fmt.Errorf(format, a..
 var known = []error{
 	trust.ErrUntrusted, sealed.ErrDamaged, repo.ErrNoData, sealed.ErrNewerFormat, envelope.ErrDamaged,
 	store.NotFound, store.Damaged, store.Unreadable,
-	dbfile.ErrDamaged, changes.ErrDamaged, changes.ErrNewerFormat, changes.ErrDisagree,
+	dbfile.ErrDamaged, changes.ErrDamaged, changes.ErrDisagree,
 	rebuild.ErrContradiction, rebuild.ErrMissing, rebuild.ErrNotProven,
 }
 

@@ -1,6 +1,7 @@
 package point
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,9 +67,12 @@ func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *r
 // the newest one of a timeline that the cluster has left. A point with a timeline or an ID is always decided.
 func CheckDecided(ctx context.Context, r *repo.Repo, p Point) error {
 	if p.Timeline != (object.Timeline{}) || p.ID != "" && p.ID != Newest {
-		return nil
+		return r.Trust().Newer()
 	}
 	inv, err := inventory.Take(ctx, r)
+	if err == nil {
+		err = cmp.Or(r.Trust().Newer(), inv.History.Newer())
+	}
 	if err != nil || inv.Unattended || !inv.History.Established() {
 		return err
 	}

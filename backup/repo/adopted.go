@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/adoption"
@@ -37,7 +38,11 @@ func (r *Repo) expireAdoptions() {
 // loadAdoptions loads those of segments if the key is that of an unsigned one.
 func (r *Repo) loadAdoptions(ctx context.Context, key string) error {
 	if len(path.Base(key)) < object.ProofSize && object.IsSegmentKey(key) {
-		return r.adoptedSegments.Load(ctx)
+		err := r.adoptedSegments.Load(ctx)
+		if r.docs.Trust != nil && (err == nil || sealed.IsRefusal(err)) { // a backup lists the segments too
+			r.docs.Trust.Ring.SetNewer(r.Store().String()+"/"+adoption.Prefix, err)
+		}
+		return sealed.ExceptRefusal(err)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
@@ -86,7 +87,7 @@ func weigh(ctx context.Context, r *Repo, entries []Entry) ([]*manifest.Manifest,
 			switch {
 			case err == nil:
 				ms[i], counts[i] = m, r.Trust().Decides(m.Signed)
-			case store.KindOf(err) == store.Denied: // this role cannot read manifests
+			case store.KindOf(err) == store.Denied, sealed.IsRefusal(err): // others can read it
 				counts[i] = true
 			case sealed.Unusable(err):
 				counts[i] = r.Trust().Decides(trust.Verdict{State: trust.Unsigned})
@@ -160,7 +161,7 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 			if err != nil && !sealed.Unusable(err) {
 				return nil, err
 			}
-			if err == nil && !known { // damaged, or not trusted
+			if err == nil && !known && r.docs.Refused(marks.RecordedKey(o)) == nil { // damaged, or not trusted
 				continue
 			}
 		}

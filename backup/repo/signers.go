@@ -61,8 +61,11 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 		shared, err = main.read(ctx)
 		main.applyRevocations(ctx, shared, err == nil)
 	}
-	if err = cmp.Or(failed, err); err != nil {
+	if err = cmp.Or(sealed.ExceptRefusal(failed), err); err != nil {
 		return "", err
+	}
+	if newer := cmp.Or(l.docs.Trust.Newer(), failed); newer != nil { // backups must go on
+		return newer.Error(), nil
 	}
 	return l.warning(s), nil
 }
@@ -87,6 +90,7 @@ func (l signersLists) applyRevocations(ctx context.Context, s *storedLists, isRe
 		}
 	}
 	repository := fmt.Sprint(l.docs.Store, store.ReadsOldest(l.docs.Store))
+	ring.SetNewer(repository, s.newer())
 	ring.SetUnverified(repository, s.unverified(), dismissed...)
 	for _, by := range remembered {
 		if newest := s.newest(by); newest != nil && !newest.isRemembered {

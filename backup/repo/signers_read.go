@@ -121,8 +121,16 @@ func (l signersLists) readOne(ctx context.Context, n sealed.Named[int]) (*listDo
 	switch {
 	case errors.Is(err, store.NotFound):
 		return nil, nil
-	case err != nil && !sealed.Unusable(err):
+	case sealed.ExceptRefusal(err) != nil && !sealed.Unusable(err):
 		return nil, fmt.Errorf("read %s: %w", n.Key, err)
+	}
+	if newer := sealed.Newer(doc); newer != nil { // here, a host's signature is not enough
+		signed, _ := l.docs.Judge(ctx, trust.Operator, n.Key, doc, time.Time{})
+		if by := l.authorityOf(signed); by != byAnybody {
+			refusal := sealed.Refusal(fmt.Errorf("%s: %w", n.Key, newer))
+			return &listDocument{serial: n.ID, by: by, problem: refusal}, nil
+		}
+		err = newer
 	}
 	d := l.open(ctx, doc)
 	if err == nil && d.serial != n.ID {
@@ -165,6 +173,16 @@ func (l signersLists) open(ctx context.Context, doc []byte) *listDocument {
 	return d
 }
 
+// newer returns the refusal of an authority's document of a newer version, or nil.
+func (s *storedLists) newer() error {
+	for _, d := range s.lists {
+		if sealed.IsRefusal(d.problem) {
+			return d.problem
+		}
+	}
+	return nil
+}
+
 // newest returns an authority's list with the highest serial, from the store if it is there; or nil.
 func (s *storedLists) newest(by authority) (newest *listDocument) {
 	for _, d := range s.lists {
@@ -180,7 +198,7 @@ func (s *storedLists) revocations() *trust.AllowedSigners {
 	all := &trust.AllowedSigners{}
 	for _, d := range s.lists {
 		for _, u := range d.claims() {
-			if d.by >= byJoinCode {
+			if d.by >= byJoinCode && d.problem == nil {
 				all.Revoke(u.Pin, u.Since)
 			}
 		}

@@ -23,7 +23,7 @@ func (l signersLists) Change(ctx context.Context, by *trust.Signer, replace bool
 	change func(*trust.AllowedSigners) (bool, error),
 ) error {
 	s, err := l.read(ctx)
-	if err != nil {
+	if err = cmp.Or(err, s.newer()); err != nil {
 		return err
 	}
 	list := &trust.AllowedSigners{}

@@ -89,7 +89,7 @@ func ReadManifest(ctx context.Context, r *Repo, e Entry) (*manifest.Manifest, er
 // explainUnsigned adds to the error of a manifest that no trusted host has signed it. If only pinned keys
 // count, it is then ignored. Otherwise, an attacker could block a restore with an unreadable newest backup.
 func explainUnsigned(ctx context.Context, docs *sealed.Documents, e Entry, doc []byte, wrong error) error {
-	if !docs.Trust.Decided() {
+	if !docs.Trust.Decided() && !errors.Is(wrong, sealed.ErrNewerFormat) {
 		return wrong
 	}
 	v, _ := docs.Judge(ctx, trust.Host, e.key(), doc, e.Manifest.Modified)

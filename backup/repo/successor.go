@@ -47,6 +47,9 @@ func (r *Repo) AddSuccessor(ctx context.Context, s Successor) error {
 	_, err = r.docs.Write(ctx, successorKey(s.ClusterID), doc, store.PutOptions{IfAbsent: true})
 	if errors.Is(err, store.Exists) {
 		_, _, err = readSuccessor(ctx, r.docs, s.ClusterID) // a damaged record does not count
+		if errors.Is(err, sealed.ErrNewerFormat) {
+			return nil
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("record cluster %s as a successor: %w", s.ClusterID, err)

@@ -82,7 +82,7 @@ func (r *Repo) rankTwins(ctx context.Context, same []Entry) (signed bool, err er
 		}
 		m, err := ReadManifest(ctx, r, e)
 		switch {
-		case err == nil && m.Signed.State == trust.Trusted:
+		case err == nil && m.Signed.State == trust.Trusted, sealed.IsRefusal(err):
 			same[0], same[i] = same[i], same[0]
 			return true, nil
 		case err != nil && !sealed.Unusable(err):

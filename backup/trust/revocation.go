@@ -1,6 +1,7 @@
 package trust
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -201,3 +202,27 @@ func (r *Ring) Operators() (all []Key) {
 
 // HasAuthority reports whether there is a join code or an operator that all machines know.
 func (p *Policy) HasAuthority() bool { return p.RosterKey != Key{} || len(p.Ring.Operators()) > 0 }
+
+// SetNewer notes the refusal of a repository's list of a newer version; nil if it has none.
+func (r *Ring) SetNewer(repository string, refusal error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.newer == nil {
+		r.newer = map[string]error{}
+	}
+	r.newer[repository] = refusal
+}
+
+// Newer returns the refusal of a list of a newer version, or nil. That list may allow or revoke any key, so
+// nothing is restored or removed by the others. A person who overrides all signatures needs no list.
+func (p *Policy) Newer() (refusal error) {
+	if p == nil || p.allowsAny() {
+		return nil
+	}
+	p.Ring.mu.RLock()
+	defer p.Ring.mu.RUnlock()
+	for _, repository := range slices.Sorted(maps.Keys(p.Ring.newer)) {
+		refusal = cmp.Or(refusal, p.Ring.newer[repository])
+	}
+	return refusal
+}

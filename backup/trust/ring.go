@@ -63,6 +63,7 @@ type Ring struct {
 	own       Key // zero until this machine has one
 
 	unverified map[string][]Unverified // by repository
+	newer      map[string]error        // by repository
 	dismissed  map[string][]string     // likewise
 	earlier    map[string]*earlier     // by name
 }

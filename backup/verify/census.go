@@ -82,6 +82,9 @@ func (s Census) Items(ctx context.Context, c *repo.Catalog, entries []repo.Entry
 	}
 	skip = map[object.SnapshotID]bool{}
 	for i, b := range all {
+		if b.newer != nil { // it may need any part of the change log, and any kit
+			return nil, nil, b.newer
+		}
 		if b.Unreadable {
 			continue
 		}

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
@@ -108,7 +110,10 @@ func checkDocument(ctx context.Context, r *repo.Repo, key string) error {
 	if problem := CheckSealed(key, doc); problem != "" {
 		return damage.Errorf("%s", problem)
 	}
-	return nil
+	if path.Dir(key) == "signers" { // a host's signature does not count there; see Run
+		return nil
+	}
+	return r.Documents().CheckVersion(ctx, key, doc, time.Time{})
 }
 
 // CheckSealed returns the problem of a document, or "".

@@ -17,6 +17,9 @@ import (
 // addLineage marks imported files, and the backups before a break in history or a doubt.
 func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retention.Item) error {
 	h, err := lineage.Read(ctx, s.Repo, c)
+	if err == nil {
+		err = h.Newer()
+	}
 	if err != nil {
 		return err
 	}

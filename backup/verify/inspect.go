@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -45,11 +46,15 @@ type Backup struct {
 	// Problem is the reason why this is no good backup; empty if no problem is known.
 	Problem string `json:"problem,omitempty"`
 
-	auth string // see retention.Item
+	auth  string // see retention.Item
+	newer error  // the refusal of its manifest
 }
 
 // Good reports whether no problem is known.
 func (b Backup) Good() bool { return b.Problem == "" }
+
+// Newer returns the refusal of a manifest of a newer version, or nil.
+func (b Backup) Newer() error { return b.newer }
 
 // Inspect reads a backup's manifest and the result of its last verification.
 func Inspect(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (Backup, error) {
@@ -69,6 +74,11 @@ func describe(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) 
 	m, err := r.Inspect(ctx, e)
 	if problem, about := damage.Of(ctx, err); about {
 		out.Problem, out.Unreadable = problem, errors.Is(err, store.Unreadable)
+		if sealed.IsRefusal(err) {
+			out.newer = err
+		} else if errors.Is(err, sealed.ErrNewerFormat) {
+			out.Signed, _ = trust.VerdictOf(err)
+		}
 		return out, nil
 	}
 	if err != nil {

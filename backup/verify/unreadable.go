@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 )
 
@@ -39,6 +40,9 @@ func (r *Report) addDocument(key string, problem error) {
 	to := &r.DamagedDocuments
 	if errors.Is(problem, store.Unreadable) {
 		to = &r.UnreadableDocuments
+	}
+	if sealed.IsRefusal(problem) {
+		r.Newer = problem
 	}
 	*to = append(*to, Damage{Key: key, Problem: problem.Error()})
 }

@@ -2,6 +2,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,6 +93,8 @@ type Report struct {
 	// Kits has a verdict for each host if the kits were opened. Their problems are no damage.
 	Kits []KitVerdict `json:"kits,omitempty"`
 	Leftovers
+	// Newer is the refusal of a document of a newer version, which is among the unreadable ones.
+	Newer error `json:"-"`
 }
 
 // Verdict is the outcome for one backup.
@@ -150,6 +153,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	if err := o.Repo.Trust().Newer(); err != nil {
+		return nil, err
+	}
 	catalog, entries, err := o.choose(ctx)
 	if err != nil {
 		return nil, err
@@ -183,6 +189,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			return nil, err
 		}
 		if !v.removed {
+			rep.Newer = cmp.Or(rep.Newer, o.Repo.Documents().Refused(e.Manifest.Key))
 			rep.Backups = append(rep.Backups, v)
 		}
 	}

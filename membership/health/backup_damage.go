@@ -26,9 +26,13 @@ var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}
 // judgeSnapshots reports damaged backups. IDs sort by time.
 func (b backupJudge) judgeSnapshots() {
 	if b.Unreadable != "" && b.Err == nil {
+		next := hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}")
+		if b.NewerFormat {
+			next = hint.F("install the newest version that any master has: {steward version}")
+		}
 		b.add(Critical, "backup-store", 0, draft{
 			Text: "the newest backup is unreadable", Evidence: b.Unreadable, NotReady: "store: " + b.Unreadable,
-			Next: hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}"),
+			Next: next,
 		})
 	}
 	switch {

@@ -2,12 +2,14 @@ package record
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/forked"
 	"etcd-steward/internal/backup/lineage"
@@ -158,6 +160,9 @@ func (u *uploader) compareHolder(ctx context.Context, s object.Segment) (continu
 		return same, nil
 	}
 	turn, err := lease.Peek(ctx, u.o.Repo.Store(), u.leaseKey())
+	if errors.Is(err, sealed.ErrNewerFormat) { // a lease must not stop the change log
+		return same, nil
+	}
 	if err != nil || time.Now().After(turn.Until) {
 		return same, err
 	}

@@ -1,6 +1,7 @@
 package kits
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,7 +17,7 @@ import (
 // version that was asked for, or may do so.
 func (ks Kits) Choose(ctx context.Context, host string, id object.SnapshotID) (*Kit, error) {
 	k, err := ks.Find(ctx, host, id)
-	if err != nil {
+	if err = cmp.Or(ks.docs.Trust.Newer(), err); err != nil {
 		return nil, err
 	}
 	listed, err := ks.versions(ctx, host)

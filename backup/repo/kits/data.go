@@ -176,6 +176,10 @@ func (ks Kits) CopyTo(ctx context.Context, to Kits, report func(key string, dama
 		if err != nil && sealed.Unusable(err) || err == nil && !ks.docs.Trust.Believes(k.Signed) {
 			continue // `steward backup verify` reports it
 		}
+		if sealed.IsRefusal(err) {
+			report(l.Key, err)
+			continue
+		}
 		if err == nil {
 			_, err = to.docs.Stat(ctx, l.Key)
 			if err == nil {

@@ -183,7 +183,7 @@ func (ks Kits) History(ctx context.Context, host string) (all []*Kit, err error)
 	counted := 0
 	for _, l := range listed[:min(len(listed), manifestsRead)] {
 		k, err := ks.read(ctx, l)
-		if err != nil && !sealed.Unusable(err) {
+		if sealed.ExceptRefusal(err) != nil && !sealed.Unusable(err) {
 			return nil, err
 		}
 		if err != nil {
@@ -228,6 +228,9 @@ func (ks Kits) read(ctx context.Context, l sealed.Named[object.KitName]) (*Kit, 
 	if err == nil && (k.key() != l.Key || k.Cluster != ks.docs.Cluster) {
 		err = fmt.Errorf("%w: it describes kit %s of %s in cluster %q", sealed.ErrDamaged, k.ID, k.Host,
 			k.Cluster)
+	}
+	if sealed.IsRefusal(err) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", l.Key, err)

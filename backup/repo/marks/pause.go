@@ -77,7 +77,11 @@ func (m Marks) PutPause(ctx context.Context, p Pause) error {
 // document is damaged, out of bounds, or not signed by a host whose marks count.
 func (m Marks) Pause(ctx context.Context) (Pause, error) {
 	doc, err := m.docs.Read(ctx, pauseKey)
-	if err != nil && !sealed.Unusable(err) {
+	if sealed.IsRefusal(err) {
+		if signed, _ := m.judgePause(ctx, doc, ""); m.docs.Trust.Obeys(signed) {
+			return Pause{}, err
+		}
+	} else if err != nil && !sealed.Unusable(err) {
 		return Pause{}, fmt.Errorf("read %s: %w", pauseKey, err)
 	}
 	var p Pause

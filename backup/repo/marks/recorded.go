@@ -69,6 +69,9 @@ func RecordedKey(t object.Timeline) string { return RecordedPrefix + t.String() 
 // Recorded returns a timeline's mark; false if there is none that counts. A damaged mark, one with an
 // impossible revision, and one that no trusted host has signed (see Ignored) do not count. Its time is never
 // after the store received it, within object.SkewMax.
+//
+// A mark of a newer version must not stop a backup. So it neither counts nor is replaced, and those who
+// depend on it ask [sealed.Documents.Refused].
 func (m Marks) Recorded(ctx context.Context, t object.Timeline) (Recorded, bool, error) {
 	rec, _, ok, err := m.recorded(ctx, t)
 	return rec, ok, err
@@ -146,7 +149,7 @@ func (m Marks) recorded(ctx context.Context, t object.Timeline) (rec Recorded, e
 	key := RecordedKey(t)
 	doc, info, _, err := m.docs.ReadDated(ctx, key)
 	if err != nil || doc == nil {
-		return Recorded{}, "", false, err
+		return Recorded{}, "", false, sealed.ExceptRefusal(err)
 	}
 	signed, believed := m.docs.BelievedBy(ctx, trust.Host, key, doc, info.Modified)
 	if !believed {
@@ -199,7 +202,7 @@ func (m Marks) MergeRecorded(ctx context.Context, rec Recorded) (merged Recorded
 		doc, err := m.docs.Seal(RecordedKey(rec.Timeline), "recorded", recordedFormat, merged)
 		return doc, etag, err
 	})
-	return merged, err
+	return merged, sealed.ExceptRefusal(err)
 }
 
 // merge returns next with the progress of both.

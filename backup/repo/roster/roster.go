@@ -98,7 +98,10 @@ func verify(ctx context.Context, d *sealed.Documents, key trust.Key, doc []byte)
 		return nil, ErrForeign
 	}
 	r := &Roster{}
-	if err := errors.Join(sealed.Unseal(kind, format, doc, r), r.validate()); err != nil {
+	switch err := errors.Join(sealed.Unseal(kind, format, doc, r), r.validate()); {
+	case errors.Is(err, sealed.ErrNewerFormat):
+		return nil, sealed.Refusal(fmt.Errorf("%s: %w", objectKey, err))
+	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrForeign, err)
 	}
 	return r, nil
@@ -119,7 +122,7 @@ func Read(ctx context.Context, d *sealed.Documents, key trust.Key) (*Roster, err
 // Create stores the first roster. It returns [ErrForeign] if another join code has signed one before.
 func Create(ctx context.Context, d *sealed.Documents, code *trust.Signer, r *Roster) error {
 	return update(ctx, d, code, func(doc []byte) (*Roster, error) {
-		if _, err := verify(ctx, d, code.Key(), doc); errors.Is(err, ErrForeign) {
+		if _, err := verify(ctx, d, code.Key(), doc); errors.Is(err, ErrForeign) || sealed.IsRefusal(err) {
 			return nil, err
 		}
 		return r, nil
@@ -205,7 +208,7 @@ func supersedes(ctx context.Context, d *sealed.Documents, doc, old []byte) bool 
 		return false
 	}
 	before, err := verify(ctx, d, d.Trust.RosterKey, old)
-	return err != nil || len(next.Hosts) >= len(before.Hosts)
+	return sealed.ExceptRefusal(err) != nil || err == nil && len(next.Hosts) >= len(before.Hosts)
 }
 
 // Hosts returns the hosts of the roster that the policy's key has signed. This machine remembers the newest
@@ -224,7 +227,7 @@ func Hosts(ctx context.Context, d *sealed.Documents) ([]trust.Pin, error) {
 		}
 	}
 	doc, _, err := d.ReadVersion(ctx, objectKey)
-	if sealed.Unusable(err) { // one object must not block a restore
+	if sealed.Unusable(err) || sealed.IsRefusal(err) { // one object must not block a restore
 		err = nil
 	}
 	if r, bad := verify(ctx, d, d.Trust.RosterKey, doc); bad == nil {
@@ -232,6 +235,8 @@ func Hosts(ctx context.Context, d *sealed.Documents) ([]trust.Pin, error) {
 			_ = atomicfile.Write(path, doc, 0o600) // without the file, the store alone decides
 		}
 		known.Add(r.Hosts...)
+	} else if sealed.IsRefusal(bad) {
+		err = bad
 	}
 	return known.Hosts, err
 }

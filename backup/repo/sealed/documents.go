@@ -12,6 +12,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -27,7 +28,8 @@ type Documents struct {
 	mu       sync.Mutex
 	ignored  []Ignored
 	withheld map[string]error // by key; see Withheld
-	origin   *Documents       // keeps the ignored objects; see Through
+	refused  sync.Map         // errors by key; see Refused
+	origin   *Documents       // keeps the ignored and the refused objects; see Through
 }
 
 // Through returns the same documents, read and written through a wrapper of their store.
@@ -42,7 +44,7 @@ type withheld struct{ error }
 
 func (w withheld) Unwrap() []error { return []error{w.error, ErrDamaged} }
 
-// Read returns a document's bytes, up to one more than MaxDocument.
+// Read returns a document's bytes, up to one more than MaxDocument. It also returns them with a Refusal.
 func (d *Documents) Read(ctx context.Context, key string) ([]byte, error) {
 	rc, err := d.Store.Get(ctx, key, 0, -1)
 	if errors.Is(err, store.Unreadable) {
@@ -52,7 +54,10 @@ func (d *Documents) Read(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	doc, err := io.ReadAll(io.LimitReader(rc, MaxDocument+1))
-	return doc, errors.Join(err, rc.Close())
+	if err = errors.Join(err, rc.Close()); err != nil {
+		return doc, err
+	}
+	return doc, d.CheckVersion(ctx, key, doc, time.Time{})
 }
 
 // ReadVersion reads a document that is replaced by compare-and-swap; a missing one is nil. It reads the
@@ -69,6 +74,8 @@ func (d *Documents) ReadVersion(ctx context.Context, key string) (doc []byte, in
 		return nil, store.Info{}, nil
 	case errors.Is(err, ErrDamaged): // an unreadable one can be replaced like an empty one
 		return []byte{}, info, nil
+	case IsRefusal(err):
+		return doc, info, err
 	case err != nil:
 		return nil, store.Info{}, fmt.Errorf("read %s: %w", key, err)
 	}
@@ -97,10 +104,15 @@ func List[T any](ctx context.Context, d *Documents, prefix string, parse func(ke
 	return all, nil
 }
 
-// Write stores a document with its hash.
+// Write stores a document with its hash. It does not replace one that a read has refused.
 func (d *Documents) Write(ctx context.Context, key string, doc []byte, opts store.PutOptions) (store.Info,
 	error,
 ) {
+	if d.Refused(key) != nil {
+		if _, err := d.Read(ctx, key); IsRefusal(err) { // it may be gone by now
+			return store.Info{}, err
+		}
+	}
 	return d.Store.Put(ctx, key, store.Source{
 		Reader: bytes.NewReader(doc), Size: int64(len(doc)), SHA256: sha256.Sum256(doc),
 	}, opts)
@@ -154,8 +166,9 @@ func (d *Documents) Stat(ctx context.Context, key string) (store.Info, error) {
 	return store.Info{}, &store.Error{Op: "head", Key: key, Kind: store.NotFound, Err: err}
 }
 
-// Unusable reports whether an error is about a document itself, not about the store.
+// Unusable reports whether an error is about a document itself, not about the store, and lets a
+// reader pass over the document. A Refusal does not.
 func Unusable(err error) bool {
 	of := []error{ErrDamaged, ErrNewerFormat, store.NotFound, store.Damaged, store.Denied, store.Invalid}
-	return slices.ContainsFunc(of, func(kind error) bool { return errors.Is(err, kind) })
+	return !IsRefusal(err) && slices.ContainsFunc(of, func(kind error) bool { return errors.Is(err, kind) })
 }

@@ -76,7 +76,7 @@ func Unseal(kind string, version int, doc []byte, v any) error {
 		return fmt.Errorf("%w: its format is %.80s, not a %s", ErrDamaged, raw["format"], kind)
 	}
 	if got > version {
-		return fmt.Errorf("%w: %s", ErrNewerFormat, raw["format"])
+		return newerFormat(kind, got, version)
 	}
 	delete(raw, "format")
 	delete(raw, "checksum")

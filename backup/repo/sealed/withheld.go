@@ -10,7 +10,7 @@ func (d *Documents) noteWithheld(key string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case !errors.Is(err, store.Unreadable):
+	case !errors.Is(ExceptRefusal(err), store.Unreadable):
 		delete(d.withheld, key)
 	case d.withheld == nil:
 		d.withheld = map[string]error{key: err}

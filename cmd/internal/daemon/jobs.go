@@ -266,6 +266,9 @@ func (c *cluster) verify(ctx context.Context, boot verify.Boot) error {
 		return fail.New(fail.Wanting, fmt.Errorf("verification failed: %s", what),
 			hint.F("run `{steward backup verify --all}` for details, and `{steward backup create}` for a new backup"))
 	}
+	if rep.Newer != nil {
+		return fail.New(fail.Wanting, rep.Newer, "")
+	}
 	if all := rep.Unreadable(); len(all) > 0 {
 		return fail.New(fail.Wanting, fmt.Errorf("%s not verified: %s",
 			term.Counted(len(all), "object was", "objects were"), all[0]), damage.UnreadableHint())

@@ -59,6 +59,9 @@ func (inv *Inventory) Read(ctx context.Context, entries ...repo.Entry) ([]Backup
 // It passes over backups whose signers are ruled out. It does not pass over damage, or over a signer who is
 // merely unknown, since that may be the best backup there is. The result then has a Problem.
 func (inv *Inventory) Default(ctx context.Context) (Backup, error) {
+	if err := cmp.Or(inv.Repo.Trust().Newer(), inv.History.Newer()); err != nil {
+		return Backup{}, err
+	}
 	main, known := inv.History.Default()
 	rest := inv.Catalog.Backups()
 	if !known || len(inv.On(main)) == 0 {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/repo"
@@ -103,7 +104,8 @@ type History struct {
 	// unreadable are the lines with unreadAt.
 	unreadable []*line
 	// main is the established history; nil if no live cluster was ever backed up.
-	main *line
+	main  *line
+	newer atomic.Pointer[error] // see Newer
 }
 
 // Open returns the breaks that wait for a person, oldest first.

@@ -101,13 +101,34 @@ func (h *History) has(key string) bool {
 	return ok
 }
 
+// Newer returns the refusal of a document of a newer version that the history lacks, or nil. A backup can
+// still be taken. Whoever chooses a history, or removes a part of it, must refuse.
+func (h *History) Newer() error {
+	if refusal := h.newer.Load(); refusal != nil {
+		return *refusal
+	}
+	if h.repo == nil { // it was not read
+		return nil
+	}
+	return h.repo.Trust().Newer()
+}
+
+// deferRefusal keeps a refusal for Newer, and returns any other error.
+func (h *History) deferRefusal(err error) error {
+	if !sealed.IsRefusal(err) {
+		return err
+	}
+	h.newer.CompareAndSwap(nil, &err)
+	return nil
+}
+
 // getNote returns a note; nil if there is none that counts.
 func getNote[T document](ctx context.Context, h *History, key, kind string) (*T, error) {
 	if !h.has(key) {
 		return nil, nil
 	}
 	note, _, err := getSigned[T](ctx, h, key, kind)
-	return note, err
+	return note, h.deferRefusal(err)
 }
 
 // getSigned returns a document and its signer; nil if there is none that counts.
@@ -119,24 +140,25 @@ func getSigned[T document](ctx context.Context, h *History, key, kind string) (*
 	return nil, signed, err
 }
 
-// readSigned returns a document's bytes; nil unless its signature counts.
+// readSigned returns a document's bytes; nil unless its signature counts. They come with the refusal of a
+// newer version.
 func (h *History) readSigned(ctx context.Context, key string) (_ []byte, v trust.Verdict, _ error) {
 	docs := h.repo.Documents()
 	doc, err := docs.Read(ctx, key)
 	switch {
 	case sealed.Unusable(err):
 		return nil, v, nil
-	case err != nil:
+	case sealed.ExceptRefusal(err) != nil:
 		return nil, v, err
 	case docs.Trust == nil:
-		return doc, v, nil
+		return doc, v, err
 	}
 	v, _ = docs.Judge(ctx, trust.Host, key, doc, time.Time{})
 	// Only the first release wrote without signatures, and it wrote no notes.
 	if !h.Hears(v) || v.State == trust.Unsigned && strings.HasPrefix(key, notesPrefix) {
 		return nil, v, nil
 	}
-	return doc, v, nil
+	return doc, v, err
 }
 
 // readShared reads what belongs to no single timeline.
@@ -167,7 +189,7 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 	}
 	for _, id := range c.Successors {
 		s, signed, err := getSigned[repo.Successor](ctx, h, "successors/"+id.String()+".json", "successor")
-		if err != nil {
+		if h.deferRefusal(err) != nil {
 			return err
 		}
 		if s != nil && s.ClusterID == id {
@@ -182,7 +204,7 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 			continue
 		}
 		restored, signed, err := getSigned[restoreNote](ctx, h, key, restoreKind)
-		if err != nil {
+		if h.deferRefusal(err) != nil {
 			return err
 		}
 		if restored != nil {
@@ -250,7 +272,7 @@ func (h *History) copyNote(ctx context.Context, key string, to *History) error {
 		return nil
 	}
 	_, err = to.repo.Documents().Write(ctx, key, doc, store.PutOptions{})
-	return err
+	return sealed.ExceptRefusal(err) // a newer one in the copy stays
 }
 
 // writtenAt returns the time of a note that later ones replace; zero for any other document.

@@ -226,5 +226,5 @@ func (h *History) readMark(ctx context.Context, t object.Timeline) (marks.Record
 	if sealed.Unusable(err) {
 		return marks.Recorded{}, nil
 	}
-	return mark, err
+	return mark, h.deferRefusal(cmp.Or(err, h.repo.Documents().Refused(marks.RecordedKey(t))))
 }

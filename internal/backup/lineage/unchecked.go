@@ -49,7 +49,7 @@ func (h *History) unreadAt(ctx context.Context, e repo.Entry) (time.Time, error)
 	switch _, err := repo.ReadManifest(ctx, h.repo, e); {
 	case errors.Is(err, store.NotFound): // pruned meanwhile
 		return time.Time{}, nil
-	case sealed.Unusable(err):
+	case sealed.Unusable(err), sealed.IsRefusal(err):
 		return e.Time(), nil
 	default:
 		return time.Time{}, err

@@ -67,7 +67,7 @@ func shareBackup(ctx context.Context, first, second *repo.Repo) (bool, error) {
 		switch err := cmp.Or(errOurs, errTheirs); {
 		case err == nil && ours.Object.SHA256 == theirs.Object.SHA256:
 			return true, nil
-		case err != nil && !sealed.Unusable(err):
+		case sealed.ExceptRefusal(err) != nil && !sealed.Unusable(err):
 			return false, err
 		}
 	}

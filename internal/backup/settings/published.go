@@ -16,6 +16,8 @@ import (
 const (
 	maxHosts = 32
 	maxDoc   = 4 << 10
+	// maxAge is the longest that any of them applies, so a newer one of a host that is gone blocks no longer.
+	maxAge = 7 * 24 * time.Hour
 )
 
 // Published is a document that each daemon stores about itself, and repeats.
@@ -43,7 +45,12 @@ func ReadPublished[T Published](ctx context.Context, r *repo.Repo, prefix, kind 
 	slices.SortStableFunc(listed, func(a, b named) int { return b.Modified.Compare(a.Modified) })
 	for _, o := range listed[:min(len(listed), maxHosts)] {
 		doc, err := docs.Read(ctx, o.Key)
-		if err != nil && !sealed.Unusable(err) {
+		if sealed.IsRefusal(err) {
+			signed, _ := docs.BelievedBy(ctx, trust.Host, o.Key, doc, o.Modified)
+			if r.Trust().Obeys(signed) && time.Since(o.Modified) < maxAge {
+				return nil, err
+			}
+		} else if err != nil && !sealed.Unusable(err) {
 			return nil, fmt.Errorf("read %s: %w", o.Key, err)
 		}
 		var one T

@@ -199,10 +199,7 @@ func readLedger(ctx context.Context, docs *sealed.Documents) (ledger, string, er
 		return nil, info.ETag, err
 	}
 	var content ledgerDocument
-	switch err := sealed.Unseal(ledgerKind, ledgerFormat, doc, &content); {
-	case errors.Is(err, sealed.ErrNewerFormat):
-		return nil, "", err
-	case err == nil:
+	if sealed.Unseal(ledgerKind, ledgerFormat, doc, &content) == nil {
 		signed, ok := docs.BelievedBy(ctx, trust.Host, ledgerKey, doc, info.Modified)
 		if ok && docs.Trust.Obeys(signed) {
 			return content.Problems, info.ETag, nil

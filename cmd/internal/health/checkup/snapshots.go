@@ -53,7 +53,7 @@ func (r reader) readSnapshots(ctx context.Context) (err error) {
 	}
 	for _, row := range r.Listing.Backups {
 		if b.Unreadable == "" && row.Unreadable && string(row.ID) > b.NewestID && r.mayBeOurs(row) {
-			b.Unreadable = row.Problem
+			b.Unreadable, b.NewerFormat = row.Problem, row.Newer() != nil
 		}
 		if r.isDamaged(row) {
 			b.Damaged = append(b.Damaged, health.DamagedBackup{ID: string(row.ID), Problem: row.Problem})
@@ -102,7 +102,7 @@ func (r reader) isDamaged(row verify.Backup) bool {
 // mayBeOurs reports whether a backup may be a master's. A damaged manifest has no signer. Garbage with a
 // future date is left out, since no later backup could supersede it.
 func (r reader) mayBeOurs(row verify.Backup) bool {
-	if row.Compact == cover.Unknown {
+	if row.Compact == cover.Unknown && row.Signed.State == "" {
 		return !r.isAhead(row.ID.Time())
 	}
 	return r.repo.Trust().Decides(row.Signed)

@@ -17,7 +17,6 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
@@ -125,7 +124,7 @@ type run struct {
 
 // isVerdict reports whether an error is about the restore point.
 func (r *run) isVerdict(ctx context.Context, err error) bool {
-	elsewhere := []error{point.ErrNone, store.Unreadable, sealed.ErrNewerFormat, changes.ErrNewerFormat}
+	elsewhere := []error{point.ErrNone, store.Unreadable, sealed.ErrNewerFormat}
 	if ctx.Err() != nil || slices.ContainsFunc(elsewhere, func(e error) bool { return errors.Is(err, e) }) {
 		return false
 	}

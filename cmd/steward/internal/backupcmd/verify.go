@@ -102,6 +102,9 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 		return nil
 	}
 	n := len(rep.Problems()) + rep.ImplausibleCount - len(rep.Implausible)
+	if n == 0 && rep.Newer != nil {
+		return damage.Wanting(ctx, rep.Newer)
+	}
 	if unread := len(rep.Unreadable()); n == 0 && unread > 0 {
 		return unreadableObjects(unread, rep.Store)
 	}

@@ -1,0 +1,216 @@
+package release
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/trust"
+	"etcd-steward/integration/lab"
+)
+
+// newerCommands are run in this order. The restores print what they have chosen.
+var newerCommands = [][2]string{
+	{"list", `steward backup list`},
+	{"newest", `steward keys get /golden --print-value-only`},
+	{"older", `steward restore data-dir --id "$OLDER" --data-dir "$PWD/again" --single --name m1 --dry-run \
+		--initial-advertise-peer-urls http://127.0.0.1:2380 --owner "$(id -u):$(id -g)" >&2`},
+	{"kit", `steward restore kit --host m1 --to kit --dry-run >&2`},
+	{"verify", `STEWARD_IDENTITY= steward backup verify --all`},
+	{"prune", `steward backup prune --keep-last 1 --allow-large --yes >&2`},
+	{"create", `steward backup create --recipient "$RECIPIENT" >&2`},
+}
+
+// The commands that a note stops if the history is made of it, or only one command needs it.
+const (
+	ofHistory = "newest verify prune"
+	ofOne     = "verify"
+)
+
+// newerKinds has for each kind the pattern of a key, and the commands that a newer version stops. All others
+// must succeed. In a key, NEW is the timeline that the live cluster continues, and OLD the one before.
+var newerKinds = map[string]struct{ key, stops string }{
+	"repository": {"repository.json", "prune create"},
+	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory},
+	"successor":  {"successors/ID.json", ofHistory},
+	"signers":    {"signers/00000002.json", "newest older kit verify prune"},
+	"kit":        {"kits/m1/*.json", "kit verify prune"},
+	"prune":      {"plans/prune-01MBJ26KS23PY0093CWWVGBKHD.json", "verify prune"},
+	"policy":     {"coordination/retention/policies/m1.json", "verify prune"},
+	"lease":      {"coordination/prune.lease.json", "prune"},
+	"recorded":   {"coordination/recorded/NEW.json", ofHistory},
+
+	"origin":      {"coordination/history/NEW.origin.json", ofHistory},
+	"accepted":    {"coordination/history/NEW.accepted.json", ofHistory},
+	"restored":    {"coordination/history/NEW.restored.json", ofHistory},
+	"members":     {"coordination/history/NEW.members.json", ofHistory},
+	"files":       {"coordination/history/NEW.files.json", ofHistory},
+	"imported":    {"coordination/history/NEW.imported.json", ofHistory},
+	"rolled-back": {"coordination/history/ID.rolled-back.json", ofHistory},
+	"stray":       {"coordination/history/stray.json", ofHistory},
+	"compared":    {"coordination/history/compared.json", ofHistory},
+	"archive":     {"coordination/history/a2c417ed00000000-1.archive.json", "verify prune"},
+	"dates":       {"coordination/history/a2c417ed00000000-1.dates.json", "verify prune"},
+	"sample":      {"coordination/history/NEW.sample.json", ofOne},
+	"end-sample":  {"coordination/history/NEW.end-sample.json", ofOne},
+	"doubts":      {"coordination/history/NEW.doubts.json", ofOne},
+	"users":       {"coordination/history/NEW.users.json", ofOne},
+	"losses":      {"coordination/history/OLD.losses.json", ofOne},
+	"safety":      {"coordination/history/*.safety.json", ofOne},
+
+	"verified-ranges": {"coordination/verified/changes/OLD/*.json", "verify prune"},
+	"drills":          {"coordination/drills/*.json", "verify prune"},
+	"identity-checks": {"coordination/identities/*.json", ofOne},
+	"pause":           {"coordination/pause.json", ofOne},
+	"notified":        {"coordination/notified.json", ofOne},
+	"rekey":           {"coordination/rekey.json", ofOne},
+
+	"verification": {"coordination/verified/OLDER.json", ""},
+	"roster":       {"coordination/roster.json", ""},
+	"plan":         {"coordination/plans/member-add-2b200a47c19ac2b8/plan.json", ""},
+	"plan-state":   {"coordination/plans/member-add-2b200a47c19ac2b8/state.json", ""},
+	"plan-secret":  {"coordination/plans/member-add-2b200a47c19ac2b8/secret.json", ""},
+	"plan-open":    {"coordination/plans/open.json", ""},
+	"keep":         {"coordination/snapshots/*.json", ""},
+	"pruned":       {"coordination/pruned/*.json", ""},
+	"audit":        {"audit/*/01MBJ25WP1V6MKEBS3JGF52R00.json", ""},
+	"daemon":       {"coordination/daemons/m1.json", ""},
+	"findings":     {"coordination/findings/m1.json", ""},
+	"settings":     {"coordination/settings/m1.json", ""},
+	"retention":    {"coordination/retention/applied.json", ""},
+	"summary":      {"coordination/summary.json", ""},
+	"copied":       {"coordination/copied.json", ""},
+	"clock":        {"coordination/clock.json", ""},
+}
+
+// Kinds that any program may replace, and those whose version counts without a signature.
+var (
+	newerReplaced = []string{"retention", "summary", "clock"}
+	newerUnsigned = []string{"repository", "lease"}
+)
+
+// A newerSite is a golden repository, in which a restored cluster that still runs has one backup.
+type newerSite struct {
+	*shell
+	names *strings.Replacer
+	host  repotest.Host
+}
+
+func newNewerSite(t *testing.T) newerSite {
+	s, host := unpackGolden(t, "testdata/golden/6fd4f2e9.tar.gz"), repotest.NewHost(t, "m1")
+	s.run(`rm -r store forked indexed abandoned plain rekeyed; mv noted store
+		sed -i "s|\]}|, \"$1\"], hosts: [\"$1\"]}|" steward.yaml
+		steward restore data-dir --data-dir "$PWD/restored" --single --name m1 --yes \
+			--initial-advertise-peer-urls http://127.0.0.1:2380 --owner "$(id -u):$(id -g)"`, host.Pin().String())
+	etcd := lab.StartEtcdOn(t, "3.6", s.dir+"/restored")
+	const old, older = "63498c834b0c57c7-1", "01MBJ27RR53CWWVVYG9PRNFYS4"
+	s.env = append(s.env, "ETCDCTL_ENDPOINTS="+etcd.Client(t).Endpoints()[0], "OLDER="+older,
+		"RECIPIENT="+s.run(`jq -j '.object.recipients[0]' store/main/kits/m1/*.json`))
+	timeline := s.run(`steward backup create --recipient "$RECIPIENT" -o json | jq -j .timeline`)
+	s.run(`mv store pristine`)
+	id, _, _ := strings.Cut(timeline, "-")
+	return newerSite{s, strings.NewReplacer("NEW", timeline, "OLDER", older, "OLD", old, "ID.", id+"."), host}
+}
+
+var (
+	sealLines  = regexp.MustCompile(`(?m)^  "signature": .*\n`)
+	formatLine = regexp.MustCompile(`(?m)^  "format": .*\n`)
+)
+
+// put stores a document in a fresh repository. It has the fields of the one that it replaces.
+func (s newerSite) put(pattern, format string, added bool, by *trust.Signer) (key, doc string) {
+	s.run(`rm -rf store cache plans state/*.json; cp -a pristine store`)
+	root := s.dir + "/store/main/"
+	key = s.names.Replace(pattern)
+	doc = "{\n  \"format\": \"\",\n  \"checksum\": \"sha256:" + strings.Repeat("0", 64) + "\"\n}\n"
+	if found, _ := filepath.Glob(root + key); len(found) > 0 {
+		key, doc = strings.TrimPrefix(found[0], root), sealLines.ReplaceAllString(read(s.t, found[0]), "")
+	}
+	head := fmt.Sprintf("  \"format\": \"etcd-steward/%s\",\n", format)
+	if added {
+		head += "  \"added\": true,\n"
+	}
+	signed, err := (&sealed.Documents{Cluster: "main"}).Sign(key, []byte(formatLine.ReplaceAllString(doc, head)), by)
+	if strings.Contains(key, "*") {
+		s.t.Fatalf("no document matches %s", key)
+	}
+	if cmp.Or(err, os.MkdirAll(filepath.Dir(root+key), 0o700), os.WriteFile(root+key, signed, 0o600)) != nil {
+		s.t.Fatalf("%s is not stored", key)
+	}
+	return key, string(signed)
+}
+
+// outcomes returns for each command whether it has failed, and the restored value.
+func (s newerSite) outcomes() (all []string) {
+	for _, c := range newerCommands {
+		out, _, err := s.try(c[1])
+		if c[0] != "newest" {
+			out = ""
+		}
+		all = append(all, fmt.Sprintln(c[0], err, out))
+	}
+	return all
+}
+
+// TestNewerVersions raises the version of each kind of document that the code writes, and adds a field.
+func TestNewerVersions(t *testing.T) {
+	t.Parallel()
+	known := map[string]int{}
+	for _, format := range writtenFormats(t) {
+		kind, number, _ := strings.Cut(format, "/")
+		version, _ := strconv.Atoi(number)
+		known[kind] = max(known[kind], version)
+	}
+	delete(known, "changes") // no documents; see their packages
+	delete(known, "index")
+	site, stranger := newNewerSite(t), repotest.NewHost(t, "m1")
+	site.run(`cp -a pristine store`)
+	usual, value := site.outcomes(), site.run(newerCommands[1][1])
+	for _, kind := range slices.Sorted(maps.Keys(known)) {
+		t.Run(kind, func(t *testing.T) {
+			s, want := site, newerKinds[kind]
+			if s.shell = (&shell{t, site.dir, site.env}); want.key == "" {
+				t.Fatal("newerKinds lacks this kind")
+			}
+			today, next := fmt.Sprintf("%s/%d", kind, known[kind]), fmt.Sprintf("%s/%d", kind, known[kind]+1)
+			key, doc := s.put(want.key, next, true, s.host.Signer)
+			for _, c := range newerCommands {
+				out, problems, err := s.try(c[1])
+				isNamed := strings.Contains(problems, key) && strings.Contains(problems, next) &&
+					strings.Contains(problems, fmt.Sprintf("version %d): upgrade steward", known[kind]))
+				switch stops := slices.Contains(strings.Fields(want.stops), c[0]); {
+				case stops != (err != nil), stops && !isNamed, c[0] == "newest" && !stops && out != value:
+					t.Errorf("%s should stop: %t; got %v\n%s", c[0], stops, err, problems)
+				case strings.Contains(out+problems, "damaged"), strings.Contains(out, "BAD"):
+					t.Errorf("%s reports damage:\n%s%s", c[0], out, problems)
+				}
+			}
+			now, _ := os.ReadFile(s.dir + "/store/main/" + key)
+			if string(now) != doc && !slices.Contains(newerReplaced, kind) {
+				t.Errorf("%s was replaced or removed", key)
+			}
+			if want.stops == "" || slices.Contains(newerUnsigned, kind) {
+				return
+			}
+			s.put(want.key, next, true, stranger.Signer)
+			if got := s.outcomes(); !slices.Equal(got, usual) {
+				s.put(want.key, today, false, stranger.Signer)
+				if same := s.outcomes(); !slices.Equal(got, same) {
+					t.Errorf("from a stranger, %s gives\n%sbut %s\n%s", next, got, today, same)
+				}
+			}
+			if _, doc := s.put(want.key, today, false, s.host.Signer); sealed.Newer([]byte(doc)) != nil {
+				t.Errorf("package sealed does not know %s", today)
+			}
+		})
+	}
+}
