@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/verify"
 )
 
@@ -95,7 +96,7 @@ func List(ctx context.Context, o ListOptions) (l *Listing, err error) {
 	if l.AnyMoment, err = o.anyMoment(ctx, c, snaps, time.Now()); err != nil {
 		return nil, err
 	}
-	if l.Drills, err = o.Repo.Marks().Drills(ctx); err != nil {
+	if l.Drills, err = o.Repo.Marks().Drills(ctx); sealed.ExceptRefusal(err) != nil {
 		return nil, err
 	}
 	slices.Reverse(l.Backups)

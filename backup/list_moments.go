@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 )
@@ -189,7 +190,7 @@ func explainGap(g cover.Gap, begins map[object.Timeline]object.Revision,
 func (a *AnyMoment) addVerified(ctx context.Context, r *repo.Repo, c *repo.Catalog) error {
 	for _, t := range c.VerifiedChanges {
 		marks, err := r.Marks().VerifiedRanges(ctx, t)
-		if store.KindOf(err) == store.Denied {
+		if store.KindOf(err) == store.Denied || sealed.IsRefusal(err) {
 			continue
 		}
 		if err != nil {

@@ -40,7 +40,8 @@ func (o *PruneOptions) decideKits(ctx context.Context, res *PruneResult, c *repo
 	for _, v := range kitVersions(c) {
 		switch {
 		case found[v.Host]:
-			if _, err := kits.Of(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{}); sealed.IsRefusal(err) {
+			_, err := kits.Of(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{})
+			if sealed.IsRefusal(err) {
 				return err
 			}
 			v.removal.Why = "older than the oldest backup's"

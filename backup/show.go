@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
@@ -143,7 +144,7 @@ func logAfter(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) 
 		f.Bytes += s.Size
 	}
 	marks, err := r.Marks().VerifiedRanges(ctx, e.Timeline)
-	if err != nil && store.KindOf(err) != store.Denied {
+	if sealed.ExceptRefusal(err) != nil && store.KindOf(err) != store.Denied {
 		return nil, err
 	}
 	_, f.Reach = verify.RunsOf(segs).Verified(marks, e.Revision+1, w.To)

@@ -94,9 +94,6 @@ func (h *history) readRecorded(ctx context.Context, r *repo.Repo, c *repo.Catalo
 		if err != nil {
 			return err
 		}
-		if newer := r.Documents().Refused(marks.RecordedKey(t)); newer != nil {
-			h.notes = append(h.notes, fmt.Sprintf("%v; without --bump-revision, the backups determine it", newer))
-		}
 		h.highest = max(h.highest, rec.Highest)
 		h.recorded[t] = rec
 	}

@@ -161,7 +161,8 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 			if err != nil && !sealed.Unusable(err) {
 				return nil, err
 			}
-			if err == nil && !known && r.docs.Refused(marks.RecordedKey(o)) == nil { // damaged, or not trusted
+			isNewer := r.docs.Refused(marks.RecordedKey(o)) != nil
+			if err == nil && !known && !isNewer { // damaged, or not trusted
 				continue
 			}
 		}

@@ -198,7 +198,7 @@ func (s *storedLists) revocations() *trust.AllowedSigners {
 	all := &trust.AllowedSigners{}
 	for _, d := range s.lists {
 		for _, u := range d.claims() {
-			if d.by >= byJoinCode && d.problem == nil {
+			if d.by >= byJoinCode {
 				all.Revoke(u.Pin, u.Since)
 			}
 		}
@@ -224,7 +224,7 @@ func (s *storedLists) decided() (all decision) {
 // claims returns what a document revokes, if it is true.
 func (d *listDocument) claims() (all []trust.Unverified) {
 	key := signersKey(d.serial)
-	if d.signers == nil && d.decision == nil {
+	if d.signers == nil && d.decision == nil && d.by == byAnybody {
 		return []trust.Unverified{{List: key}}
 	}
 	for _, s := range cmp.Or(d.signers, &trust.AllowedSigners{}).Signers {

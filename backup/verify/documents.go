@@ -110,7 +110,7 @@ func checkDocument(ctx context.Context, r *repo.Repo, key string) error {
 	if problem := CheckSealed(key, doc); problem != "" {
 		return damage.Errorf("%s", problem)
 	}
-	if path.Dir(key) == "signers" { // a host's signature does not count there; see Run
+	if path.Dir(key) == "signers" { // a host's signature does not count there; Run has asked the policy
 		return nil
 	}
 	return r.Documents().CheckVersion(ctx, key, doc, time.Time{})

@@ -30,20 +30,18 @@ var newerCommands = [][2]string{
 	{"create", `steward backup create --recipient "$RECIPIENT" >&2`},
 }
 
-// The commands that a note stops if the history is made of it, or only one command needs it.
-const (
-	ofHistory = "newest verify prune"
-	ofOne     = "verify"
-)
+// ofHistory are the commands that need to know which history counts.
+const ofHistory = "newest verify prune"
 
 // newerKinds has for each kind the pattern of a key, and the commands that a newer version stops. All others
-// must succeed. In a key, NEW is the timeline that the live cluster continues, and OLD the one before.
+// must succeed. In a key, ID is the live cluster, NEW its timeline, LAST its backup, and OLD the timeline
+// before.
 var newerKinds = map[string]struct{ key, stops string }{
 	"repository": {"repository.json", "prune create"},
 	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory},
 	"successor":  {"successors/ID.json", ofHistory},
 	"signers":    {"signers/00000002.json", "newest older kit verify prune"},
-	"kit":        {"kits/m1/*.json", "kit verify prune"},
+	"kit":        {"kits/m1/*.json", "kit verify"},
 	"prune":      {"plans/prune-01MBJ26KS23PY0093CWWVGBKHD.json", "verify prune"},
 	"policy":     {"coordination/retention/policies/m1.json", "verify prune"},
 	"lease":      {"coordination/prune.lease.json", "prune"},
@@ -60,21 +58,21 @@ var newerKinds = map[string]struct{ key, stops string }{
 	"compared":    {"coordination/history/compared.json", ofHistory},
 	"archive":     {"coordination/history/a2c417ed00000000-1.archive.json", "verify prune"},
 	"dates":       {"coordination/history/a2c417ed00000000-1.dates.json", "verify prune"},
-	"sample":      {"coordination/history/NEW.sample.json", ofOne},
-	"end-sample":  {"coordination/history/NEW.end-sample.json", ofOne},
-	"doubts":      {"coordination/history/NEW.doubts.json", ofOne},
-	"users":       {"coordination/history/NEW.users.json", ofOne},
-	"losses":      {"coordination/history/OLD.losses.json", ofOne},
-	"safety":      {"coordination/history/*.safety.json", ofOne},
+	"sample":      {"coordination/history/NEW.sample.json", "verify"},
+	"end-sample":  {"coordination/history/NEW.end-sample.json", "verify"},
+	"doubts":      {"coordination/history/NEW.doubts.json", "verify prune"},
+	"users":       {"coordination/history/NEW.users.json", "verify"},
+	"losses":      {"coordination/history/OLD.losses.json", "verify"},
+	"safety":      {"coordination/history/*.safety.json", "verify"},
 
 	"verified-ranges": {"coordination/verified/changes/OLD/*.json", "verify prune"},
 	"drills":          {"coordination/drills/*.json", "verify prune"},
-	"identity-checks": {"coordination/identities/*.json", ofOne},
-	"pause":           {"coordination/pause.json", ofOne},
-	"notified":        {"coordination/notified.json", ofOne},
-	"rekey":           {"coordination/rekey.json", ofOne},
+	"identity-checks": {"coordination/identities/*.json", "verify prune"},
+	"pause":           {"coordination/pause.json", "verify"},
+	"notified":        {"coordination/notified.json", "verify"},
+	"rekey":           {"coordination/rekey.json", "verify"},
 
-	"verification": {"coordination/verified/OLDER.json", ""},
+	"verification": {"coordination/verified/LAST.json", ""},
 	"roster":       {"coordination/roster.json", ""},
 	"plan":         {"coordination/plans/member-add-2b200a47c19ac2b8/plan.json", ""},
 	"plan-state":   {"coordination/plans/member-add-2b200a47c19ac2b8/state.json", ""},
@@ -92,9 +90,10 @@ var newerKinds = map[string]struct{ key, stops string }{
 	"clock":        {"coordination/clock.json", ""},
 }
 
-// Kinds that any program may replace, and those whose version counts without a signature.
 var (
-	newerReplaced = []string{"retention", "summary", "clock"}
+	// newerReplaced are the kinds that any program may replace, or remove by the date in their name.
+	newerReplaced = []string{"retention", "summary", "clock", "keep", "pruned"}
+	// newerUnsigned are those whose version counts without a signature.
 	newerUnsigned = []string{"repository", "lease"}
 )
 
@@ -115,15 +114,17 @@ func newNewerSite(t *testing.T) newerSite {
 	const old, older = "63498c834b0c57c7-1", "01MBJ27RR53CWWVVYG9PRNFYS4"
 	s.env = append(s.env, "ETCDCTL_ENDPOINTS="+etcd.Client(t).Endpoints()[0], "OLDER="+older,
 		"RECIPIENT="+s.run(`jq -j '.object.recipients[0]' store/main/kits/m1/*.json`))
-	timeline := s.run(`steward backup create --recipient "$RECIPIENT" -o json | jq -j .timeline`)
+	timeline, last, _ := strings.Cut(
+		s.run(`steward backup create --recipient "$RECIPIENT" -o json | jq -j '.timeline + " " + .id'`), " ")
 	s.run(`mv store pristine`)
 	id, _, _ := strings.Cut(timeline, "-")
-	return newerSite{s, strings.NewReplacer("NEW", timeline, "OLDER", older, "OLD", old, "ID.", id+"."), host}
+	return newerSite{s, strings.NewReplacer("NEW", timeline, "LAST", last, "OLD", old, "ID.", id+"."), host}
 }
 
 var (
-	sealLines  = regexp.MustCompile(`(?m)^  "signature": .*\n`)
-	formatLine = regexp.MustCompile(`(?m)^  "format": .*\n`)
+	sealLines   = regexp.MustCompile(`(?m)^  "signature": .*\n`)
+	damageWords = regexp.MustCompile(`BAD|document is damaged|damaged or missing|backup-damaged`)
+	formatLine  = regexp.MustCompile(`(?m)^  "format": .*\n`)
 )
 
 // put stores a document in a fresh repository. It has the fields of the one that it replaces.
@@ -139,12 +140,14 @@ func (s newerSite) put(pattern, format string, added bool, by *trust.Signer) (ke
 	if added {
 		head += "  \"added\": true,\n"
 	}
-	signed, err := (&sealed.Documents{Cluster: "main"}).Sign(key, []byte(formatLine.ReplaceAllString(doc, head)), by)
+	docs := &sealed.Documents{Cluster: "main"}
+	signed, err := docs.Sign(key, []byte(formatLine.ReplaceAllString(doc, head)), by)
 	if strings.Contains(key, "*") {
 		s.t.Fatalf("no document matches %s", key)
 	}
-	if cmp.Or(err, os.MkdirAll(filepath.Dir(root+key), 0o700), os.WriteFile(root+key, signed, 0o600)) != nil {
-		s.t.Fatalf("%s is not stored", key)
+	err = cmp.Or(err, os.MkdirAll(filepath.Dir(root+key), 0o700), os.WriteFile(root+key, signed, 0o600))
+	if err != nil {
+		s.t.Fatal(err)
 	}
 	return key, string(signed)
 }
@@ -182,6 +185,9 @@ func TestNewerVersions(t *testing.T) {
 				t.Fatal("newerKinds lacks this kind")
 			}
 			today, next := fmt.Sprintf("%s/%d", kind, known[kind]), fmt.Sprintf("%s/%d", kind, known[kind]+1)
+			if doc, _ := sealed.Seal(kind, known[kind], map[string]int{"n": 1}); sealed.Newer(doc) != nil {
+				t.Errorf("package sealed does not know %s", today)
+			}
 			key, doc := s.put(want.key, next, true, s.host.Signer)
 			for _, c := range newerCommands {
 				out, problems, err := s.try(c[1])
@@ -190,7 +196,7 @@ func TestNewerVersions(t *testing.T) {
 				switch stops := slices.Contains(strings.Fields(want.stops), c[0]); {
 				case stops != (err != nil), stops && !isNamed, c[0] == "newest" && !stops && out != value:
 					t.Errorf("%s should stop: %t; got %v\n%s", c[0], stops, err, problems)
-				case strings.Contains(out+problems, "damaged"), strings.Contains(out, "BAD"):
+				case damageWords.MatchString(out + problems):
 					t.Errorf("%s reports damage:\n%s%s", c[0], out, problems)
 				}
 			}
@@ -207,9 +213,6 @@ func TestNewerVersions(t *testing.T) {
 				if same := s.outcomes(); !slices.Equal(got, same) {
 					t.Errorf("from a stranger, %s gives\n%sbut %s\n%s", next, got, today, same)
 				}
-			}
-			if _, doc := s.put(want.key, today, false, s.host.Signer); sealed.Newer([]byte(doc)) != nil {
-				t.Errorf("package sealed does not know %s", today)
 			}
 		})
 	}

@@ -118,7 +118,8 @@ func (ks Kits) Find(ctx context.Context, host string, id object.SnapshotID) (*Ki
 		case errors.Is(err, trust.ErrUntrusted) && (id != "" || !ks.isPinned(host)):
 			return nil, err
 		case errors.Is(err, trust.ErrUntrusted):
-			ks.docs.Ignore(l.Key, k.Signed)
+			signed, _ := trust.VerdictOf(err)
+			ks.docs.Ignore(l.Key, signed)
 		case !sealed.Unusable(err):
 			return nil, err
 		}
@@ -231,6 +232,11 @@ func (ks Kits) read(ctx context.Context, l sealed.Named[object.KitName]) (*Kit, 
 	}
 	if sealed.IsRefusal(err) {
 		return nil, err
+	}
+	if errors.Is(err, sealed.ErrNewerFormat) && ks.docs.Trust != nil { // its signer does not count
+		if untrusted := ks.docs.Trust.Accept("it", ks.judgeKit(ctx, l, k, doc), l.ID.Host); untrusted != nil {
+			err = fmt.Errorf("%w; %w", err, untrusted)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", l.Key, err)

@@ -138,6 +138,8 @@ func (h history[T]) read(ctx context.Context) (all []T, err error) {
 		switch {
 		case err == nil:
 			all = append(all, h.believed(ctx, n, doc)...)
+		case sealed.IsRefusal(err):
+			return nil, err
 		case !sealed.Unusable(err):
 			return nil, fmt.Errorf("read %s: %w", n.Key, err)
 		}

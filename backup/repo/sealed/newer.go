@@ -104,3 +104,13 @@ func (d *Documents) Refused(key string) error {
 	refusal, _ := stored.(error)
 	return refusal
 }
+
+// Refusals returns the Refused of all keys, in no order.
+func (d *Documents) Refusals() (all []error) {
+	for key := range cmp.Or(d.origin, d).refused.Range {
+		if refusal := d.Refused(fmt.Sprint(key)); refusal != nil {
+			all = append(all, refusal)
+		}
+	}
+	return all
+}

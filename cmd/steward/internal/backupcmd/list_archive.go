@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/lineage"
@@ -35,7 +36,7 @@ type archiveRow struct {
 func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*archiveListing, error) {
 	a, err := lineage.ReadArchive(ctx, r, c)
 	if err != nil || len(a.Files) == 0 {
-		return nil, err
+		return nil, sealed.ExceptRefusal(err) // the list must still show which IDs can be restored
 	}
 	if err := lineage.OrderFiles(ctx, r, a.Files); err != nil {
 		return nil, err

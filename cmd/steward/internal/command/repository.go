@@ -139,6 +139,16 @@ func (s *Session) TrustPolicy() (*trust.Policy, error) {
 	return policy, nil
 }
 
+// noteNewer names a document of a newer version that the command did not depend on.
+func (s *Session) noteNewer() {
+	for _, r := range s.Repos {
+		if all := r.Documents().Refusals(); len(all) > 0 {
+			s.Warn("not read: %v", all[0])
+			return
+		}
+	}
+}
+
 // noteIgnored lists the objects that the command ignored because of their signatures.
 func (s *Session) noteIgnored() {
 	const shown = 3

@@ -129,5 +129,8 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 		s.noteFootnotes()
 	}
 	s.noteIgnored()
+	if err == nil {
+		s.noteNewer()
+	}
 	return err
 }
