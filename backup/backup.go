@@ -1,9 +1,3 @@
-// Package backup implements the commands on a repository: create, list, show, verify, prune, compact, export
-// and copy. Verification is in package verify, restore points are in package point.
-//
-// A backup exists only once its bytes were hashed and opened: the manifest is written last. Only objects that
-// a stored plan names are deleted. A file or a copy appears completely or not at all. The package prints
-// nothing, reads no configuration, and knows no schedule.
 package backup
 
 import (

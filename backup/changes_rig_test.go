@@ -15,14 +15,13 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
 )
@@ -31,7 +30,7 @@ import (
 type logged struct {
 	*rig
 	timeline      object.Timeline
-	first, second *manifest.Manifest
+	first, second *object.Manifest
 	last          object.Revision
 }
 
@@ -51,7 +50,7 @@ func loggedRig(t *testing.T, version string) *logged {
 		t.Fatal(err)
 	}
 	co.Spool.Recipients = []age.Recipient{id.Recipient()}
-	rec, err := record.New(record.Options{
+	rec, err := recorder.New(recorder.Options{
 		Repo: co.Repo, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}},
 		Recipients: co.Spool.Recipients,
 		SpoolDir:   filepath.Join(t.TempDir(), "spool"), Host: "test", Flush: 200 * time.Millisecond,
@@ -75,7 +74,7 @@ func loggedRig(t *testing.T, version string) *logged {
 		})
 	}
 	through(1)
-	create := func() *manifest.Manifest {
+	create := func() *object.Manifest {
 		t.Helper()
 		m, err := Create(t.Context(), co)
 		if err != nil {
@@ -162,11 +161,11 @@ func (r *logged) holding(t *testing.T, rev object.Revision) object.Segment {
 }
 
 // events returns the events and the proofs of a segment.
-func (r *logged) events(t *testing.T, s object.Segment) (h changes.Header, events []revision.Record,
-	proofs []changes.Proof,
+func (r *logged) events(t *testing.T, s object.Segment) (h changelog.Header, events []revision.Record,
+	proofs []changelog.Proof,
 ) {
 	t.Helper()
-	seg, err := changes.OpenSegment(t.Context(), r.repo, s, []age.Identity{r.id})
+	seg, err := changelog.OpenSegment(t.Context(), r.repo, s, []age.Identity{r.id})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,26 +179,26 @@ func (r *logged) events(t *testing.T, s object.Segment) (h changes.Header, event
 			t.Fatal(err)
 		}
 		switch rec.Kind {
-		case changes.KindEvent:
+		case changelog.KindEvent:
 			ev := rec.Event
 			ev.Value = bytes.Clone(ev.Value)
 			events = append(events, ev)
-		case changes.KindProof:
+		case changelog.KindProof:
 			proofs = append(proofs, rec.Proof)
 		}
 	}
 }
 
 // put stores a segment as a recorder would, with valid checksums.
-func (r *logged) put(t *testing.T, h changes.Header, events []revision.Record,
-	proofs []changes.Proof,
+func (r *logged) put(t *testing.T, h changelog.Header, events []revision.Record,
+	proofs []changelog.Proof,
 ) object.Segment {
 	t.Helper()
 	return r.addSegment(t, h, events, proofs, true, time.Now())
 }
 
 // addSegment stores a segment that was closed at a given time.
-func (r *rig) addSegment(t *testing.T, h changes.Header, events []revision.Record, proofs []changes.Proof,
+func (r *rig) addSegment(t *testing.T, h changelog.Header, events []revision.Record, proofs []changelog.Proof,
 	encrypted bool, at time.Time,
 ) object.Segment {
 	t.Helper()
@@ -209,29 +208,29 @@ func (r *rig) addSegment(t *testing.T, h changes.Header, events []revision.Recor
 	}
 	h.Events = int64(len(events))
 	var obj bytes.Buffer
-	w, err := changes.NewSealWriter(&obj, to)
+	w, err := changelog.NewSealWriter(&obj, to)
 	if err != nil {
 		t.Fatal(err)
 	}
-	enc, err := changes.NewEncoder(w, h)
+	enc, err := changelog.NewEncoder(w, h)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mark := func(rev object.Revision, at time.Time) {
-		mark := changes.TimeMark{Revision: rev, Time: at}
-		if err := enc.Add(&changes.Record{Kind: changes.KindTime, Time: mark}); err != nil {
+		mark := changelog.TimeMark{Revision: rev, Time: at}
+		if err := enc.Add(&changelog.Record{Kind: changelog.KindTime, Time: mark}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	mark(h.First-1, at.Add(-time.Millisecond)) // all events came at once, after an idle time
 	for i := range events {
-		if err := enc.Add(&changes.Record{Kind: changes.KindEvent, Event: events[i]}); err != nil {
+		if err := enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: events[i]}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	mark(h.Last, at)
 	for _, p := range proofs {
-		if err := enc.Add(&changes.Record{Kind: changes.KindProof, Proof: p}); err != nil {
+		if err := enc.Add(&changelog.Record{Kind: changelog.KindProof, Proof: p}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/revision"
 )
 
@@ -27,7 +27,7 @@ func TestNothingInTheClear(t *testing.T) {
 		t.Fatal(err)
 	}
 	ev := revision.Record{Revision: next, Value: value}
-	h := changes.Header{ClusterID: testCluster, Timeline: m.Timeline, First: next, Last: next, Host: "m1"}
+	h := changelog.Header{ClusterID: testCluster, Timeline: m.Timeline, First: next, Last: next, Host: "m1"}
 	r.addSegment(t, h, []revision.Record{ev}, nil, true, time.Now())
 	keys := r.objects(t)
 	if len(keys) != 4 {

@@ -9,18 +9,13 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/forked"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/version"
@@ -62,7 +57,7 @@ type Compacted struct {
 	// Notes list what the result lacks.
 	Notes []string `json:"notes,omitempty"`
 	// Backup is the new snapshot; nil after a dry run, and if there was nothing to do.
-	Backup *manifest.Manifest `json:"backup,omitempty"`
+	Backup *object.Manifest `json:"backup,omitempty"`
 }
 
 // Compact makes a full snapshot from an older one and the change log, without etcd, and stores it: data
@@ -93,7 +88,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	base := l.Snapshot
 	out := &Compacted{
 		Timeline: l.Timeline, Revision: l.Revision, From: base.ID, FromRevision: base.Database.Revision,
-		Segments: fold.Count(l.Segments...), Stored: l.Stored(),
+		Segments: repo.CountSegments(l.Segments...), Stored: l.Stored(),
 	}
 	switch asked := o.Point.ID != "" || o.Point.Revision != 0 || !o.Point.Time.IsZero(); {
 	case !l.Rebuilt() && asked:
@@ -124,22 +119,22 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Segments, out.Stored = fold.Count(l.Segments...), l.Stored()
+	out.Segments, out.Stored = repo.CountSegments(l.Segments...), l.Stored()
 	out.Notes = append(out.Notes, l.Notes...)
 	return out, nil
 }
 
 // completeFork gives a fork its snapshot, since its recorder may be unable to read backups.
 func (o *CompactOptions) completeFork(ctx context.Context) error {
-	if !forked.Holds(o.Point.Timeline) || o.DryRun {
+	if !object.IsFork(o.Point.Timeline) || o.DryRun {
 		return nil
 	}
-	return lineage.CompleteFork(ctx, o.Repo, o.Point.Timeline, "another recorder")
+	return timeline.CompleteFork(ctx, o.Repo, o.Point.Timeline, "another recorder")
 }
 
 // locate finds the point to compact. Only a dry run may leave a break in history undecided.
 func (o *CompactOptions) locate(ctx context.Context, now time.Time) (*point.Located, error) {
-	inv, err := inventory.Take(ctx, o.Repo)
+	inv, err := timeline.TakeInventory(ctx, o.Repo)
 	if err == nil && !o.DryRun { // not Choose: older users and revocations are questions for a restore
 		err = point.CheckDecided(ctx, inv.Repo, o.Point)
 	}
@@ -157,14 +152,14 @@ func (o *CompactOptions) locate(ctx context.Context, now time.Time) (*point.Loca
 type compaction struct {
 	CompactOptions
 	located  *point.Located
-	recorded marks.Recorded
+	recorded coord.Recorded
 	begun    time.Time
 }
 
 // run makes the snapshot in a working directory and stores it.
-func (c *compaction) run(ctx context.Context) (_ *manifest.Manifest, err error) {
+func (c *compaction) run(ctx context.Context) (_ *object.Manifest, err error) {
 	_, growth := c.located.Growth()
-	s, err := scratch.New(c.Scratch, 2*c.located.Snapshot.ContentSize()+growth)
+	s, err := rebuild.NewScratchDir(c.Scratch, 2*c.located.Snapshot.ContentSize()+growth)
 	if err != nil {
 		return nil, err
 	}
@@ -203,13 +198,13 @@ func (c *compaction) run(ctx context.Context) (_ *manifest.Manifest, err error) 
 }
 
 // manifest returns the manifest without the object.
-func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *manifest.Manifest {
+func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *object.Manifest {
 	base := c.located.Snapshot
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: object.NewSnapshotID(c.contentTime(res)), Cluster: c.Repo.Cluster(), Timeline: c.located.Timeline,
 		Database: verify.Database(full.Info, full.SHA256), Source: base.Source,
-		MadeFrom: &manifest.MadeFrom{
-			Snapshot: base.ID, Revision: base.Database.Revision, Segments: fold.Count(c.located.Segments...),
+		MadeFrom: &object.MadeFrom{
+			Snapshot: base.ID, Revision: base.Database.Revision, Segments: repo.CountSegments(c.located.Segments...),
 			AssumedLeases: len(res.Assumed),
 			Made:          c.begun.UTC().Truncate(time.Millisecond), Host: c.Host,
 			Steward: version.Get().Version,
@@ -221,7 +216,7 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *manifest.
 		m.MadeFrom.First, m.MadeFrom.Last = base.Database.Revision+1, res.Revision
 	}
 	if p := full.Proof; p != nil {
-		m.MadeFrom.Proof = &manifest.MemberProof{
+		m.MadeFrom.Proof = &object.MemberProof{
 			Revision: p.Revision, CompactRevision: p.CompactRevision, HashKV: p.Hash,
 			MemberID: fmt.Sprintf("%016x", p.MemberID), Time: p.Time.UTC(),
 		}

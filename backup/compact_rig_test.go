@@ -13,15 +13,14 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 func (w *recorded) compactOptions(t *testing.T) CompactOptions {
@@ -79,7 +78,7 @@ func (w *recorded) manifests(t *testing.T) (keys []string) {
 }
 
 // restores exports a backup, restores it with etcdutl, and compares the hash.
-func (w *recorded) restores(t *testing.T, version string, m *manifest.Manifest, hash uint32) {
+func (w *recorded) restores(t *testing.T, version string, m *object.Manifest, hash uint32) {
 	t.Helper()
 	file, dir := filepath.Join(t.TempDir(), "plain.db"), filepath.Join(t.TempDir(), "restored")
 	if _, err := Export(t.Context(), ExportOptions{
@@ -151,28 +150,28 @@ func (w *recorded) witnessed(t *testing.T, segs []object.Segment) object.Segment
 // lying returns a segment, sealed as by a recorder, in which the value of one put differs from the cluster's.
 func (w *recorded) lying(t *testing.T, seg object.Segment, obj []byte) []byte {
 	t.Helper()
-	in, err := changes.NewUnsealReader(io.NopCloser(bytes.NewReader(obj)), true, []age.Identity{w.id})
+	in, err := changelog.NewUnsealReader(io.NopCloser(bytes.NewReader(obj)), true, []age.Identity{w.id})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	dec, err := changes.NewDecoder(in, 4096)
+	dec, err := changelog.NewDecoder(in, 4096)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	seal, err := changes.NewSealWriter(&out, []age.Recipient{w.id.Recipient()})
+	seal, err := changelog.NewSealWriter(&out, []age.Recipient{w.id.Recipient()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	enc, err := changes.NewEncoder(seal, dec.Header())
+	enc, err := changelog.NewEncoder(seal, dec.Header())
 	lied := false
 	for err == nil {
-		var r *changes.Record
+		var r *changelog.Record
 		if r, err = dec.Next(); err != nil {
 			break
 		}
-		if at := bytes.Index(r.Event.Value, []byte(witness)); r.Kind == changes.KindEvent && at >= 0 {
+		if at := bytes.Index(r.Event.Value, []byte(witness)); r.Kind == changelog.KindEvent && at >= 0 {
 			r.Event.Value = bytes.Clone(r.Event.Value) // which the decoder has not hashed yet
 			r.Event.Value[at] ^= 1
 			lied = true

@@ -10,12 +10,12 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 )
 
 // sealFile writes the object of a snapshot file to dst, and compares the bytes with the hash of the verified
@@ -33,7 +33,7 @@ func sealFile(ctx context.Context, path string, dst *os.File, full rebuild.Full,
 		return sealed, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	w, err := envelope.NewWriter(disklimit.Writer(ctx, dst), envelope.Options{Recipients: to})
+	w, err := envelope.NewWriter(disk.LimitedWriter(ctx, dst), envelope.Options{Recipients: to})
 	if err != nil {
 		return sealed, err
 	}

@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
@@ -260,7 +260,7 @@ func TestCompactFails(t *testing.T) {
 		}, fail.Unsafe, nil},
 		{"a segment is damaged", func(t *testing.T, _ *CompactOptions, segs []object.Segment) {
 			w.replace(t, segs[len(segs)/2].Key, func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
-		}, fail.Wanting, changes.ErrDamaged},
+		}, fail.Wanting, changelog.ErrDamaged},
 		{"a segment lies", func(t *testing.T, _ *CompactOptions, segs []object.Segment) {
 			seg := w.witnessed(t, segs)
 			w.replace(t, seg.Key, func(b []byte) []byte { return w.lying(t, seg, b) })

@@ -12,21 +12,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
-	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -103,7 +100,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	catalog := listed.Have
-	entries, segments := lineage.WithArchive(catalog).Backups(), catalog.Segments
+	entries, segments := timeline.WithArchive(catalog).Backups(), catalog.Segments
 	if len(o.IDs) > 0 {
 		segments = nil
 		if entries, err = o.namedBackups(ctx, catalog); err != nil {
@@ -114,12 +111,12 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		From: o.From.Store().String(), To: o.To.Store().String(),
 		Backups: make([]CopyResult, len(entries)),
 	}
-	c := copier{o: o, there: lineage.WithArchive(listed.There)}
+	c := copier{o: o, there: timeline.WithArchive(listed.There)}
 	if err := c.copyDocuments(ctx, out); err != nil {
 		return nil, err
 	}
 	// The keeps come first: a prune of the copy would remove an old backup that arrives without them.
-	if err := keep.Copy(ctx, o.From.Documents(), o.To.Documents(), entries, false); err != nil {
+	if err := retention.CopyKeeps(ctx, o.From.Documents(), o.To.Documents(), entries, false); err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
@@ -153,11 +150,11 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 }
 
 // compareStores lists both repositories, if one may be copied to the other.
-func (o *CopyOptions) compareStores(ctx context.Context) (*replica.Comparison, error) {
+func (o *CopyOptions) compareStores(ctx context.Context) (*copies.Comparison, error) {
 	if err := errors.Join(o.From.CheckPolicy(), o.To.CheckPolicy()); err != nil {
 		return nil, err
 	}
-	listed, err := replica.Compare(ctx, o.From, o.To, o.Recent)
+	listed, err := copies.Compare(ctx, o.From, o.To, o.Recent)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +166,7 @@ func (o *CopyOptions) compareStores(ctx context.Context) (*replica.Comparison, e
 				hint.F("{steward backup list}"))
 		}
 	}
-	return listed, replica.CheckRelated(ctx, o.From, o.To)
+	return listed, copies.CheckRelated(ctx, o.From, o.To)
 }
 
 // namedBackups returns the backups of IDs. The newest is the one that every command means by default.
@@ -179,7 +176,7 @@ func (o *CopyOptions) namedBackups(ctx context.Context, c *repo.Catalog) ([]repo
 		if id != point.Newest && id != "" {
 			continue
 		}
-		inv, err := inventory.Of(ctx, o.From, c)
+		inv, err := timeline.InventoryOf(ctx, o.From, c)
 		if err != nil {
 			return nil, err
 		}
@@ -196,7 +193,7 @@ func (o *CopyOptions) namedBackups(ctx context.Context, c *repo.Catalog) ([]repo
 }
 
 // copyRest copies what belongs to no single backup: the change log and the node kits.
-func (c *copier) copyRest(ctx context.Context, listed *replica.Comparison, out *Copied) error {
+func (c *copier) copyRest(ctx context.Context, listed *copies.Comparison, out *Copied) error {
 	err := c.copyChanges(ctx, listed.Have, out)
 	if err == nil && out.Changes.Failed == 0 {
 		err = listed.NoteCopied(ctx)
@@ -210,7 +207,7 @@ func (c *copier) copyRest(ctx context.Context, listed *replica.Comparison, out *
 	if err != nil {
 		return err
 	}
-	out.Kits, err = kits.Of(c.o.From.Documents()).CopyTo(ctx, kits.Of(c.o.To.Documents()),
+	out.Kits, err = kit.StoreOf(c.o.From.Documents()).CopyTo(ctx, kit.StoreOf(c.o.To.Documents()),
 		func(key string, damage error) {
 			out.KitProblems = append(out.KitProblems, verify.Damage{Key: key, Problem: damage.Error()})
 		})
@@ -302,7 +299,7 @@ func (c *copier) transfer(ctx context.Context, e repo.Entry, signed *trust.Verdi
 
 // recheckData reads a backup in the second store if its size or a verification there speaks against it.
 // Otherwise an equal manifest is enough: it was written after the data had been read back.
-func (c *copier) recheckData(ctx context.Context, m *manifest.Manifest, twin repo.Entry) (string, error) {
+func (c *copier) recheckData(ctx context.Context, m *object.Manifest, twin repo.Entry) (string, error) {
 	var found error
 	_, verified := c.there.Verified[m.ID]
 	if twin.Data.Key != m.Object.Key || twin.Data.Size != m.Object.Size {
@@ -312,7 +309,7 @@ func (c *copier) recheckData(ctx context.Context, m *manifest.Manifest, twin rep
 		if err != nil || !ok || v.OK {
 			return copySkipped, err
 		}
-		found = scratch.CheckObject(ctx, c.o.To, m, nil)
+		found = rebuild.CheckObject(ctx, c.o.To, m, nil)
 	}
 	if found == nil {
 		return copySkipped, nil
@@ -323,7 +320,7 @@ func (c *copier) recheckData(ctx context.Context, m *manifest.Manifest, twin rep
 	return copyCopied, c.checkArrived(ctx, m)
 }
 
-func (c *copier) streamData(ctx context.Context, m, put *manifest.Manifest) error {
+func (c *copier) streamData(ctx context.Context, m, put *object.Manifest) error {
 	src := &ranged{
 		ctx: ctx, size: m.Object.Size, advance: c.advance,
 		open: func(offset int64) (io.ReadCloser, error) {
@@ -346,9 +343,9 @@ func (c *copier) advance(n int64) { c.o.Progress.Report("copy", c.done.Add(n), c
 
 // checkTwin checks that the other store's manifest is the same, apart from the lock of each store. It repairs
 // a damaged one.
-func (c *copier) checkTwin(ctx context.Context, m *manifest.Manifest, twin repo.Entry) error {
+func (c *copier) checkTwin(ctx context.Context, m *object.Manifest, twin repo.Entry) error {
 	other, err := repo.ReadManifest(ctx, c.o.To, twin)
-	if errors.Is(err, sealed.ErrDamaged) || errors.Is(err, store.Damaged) {
+	if errors.Is(err, object.ErrDamaged) || errors.Is(err, store.Damaged) {
 		if _, err := c.copyDocument(ctx, twin.Manifest.Key); err != nil {
 			return err
 		}
@@ -359,8 +356,8 @@ func (c *copier) checkTwin(ctx context.Context, m *manifest.Manifest, twin repo.
 	}
 	ours := *m
 	ours.RetainUntil = other.RetainUntil
-	x, errOurs := manifest.Encode(&ours)
-	y, errTheirs := manifest.Encode(other)
+	x, errOurs := object.EncodeManifest(&ours)
+	y, errTheirs := object.EncodeManifest(other)
 	if err := errors.Join(errOurs, errTheirs); err != nil {
 		return err
 	}
@@ -372,7 +369,7 @@ func (c *copier) checkTwin(ctx context.Context, m *manifest.Manifest, twin repo.
 
 // checkArrived checks the stored copy of a data object: by the store's own SHA-256 if it has one, or else by
 // reading it back.
-func (c *copier) checkArrived(ctx context.Context, m *manifest.Manifest) error {
+func (c *copier) checkArrived(ctx context.Context, m *object.Manifest) error {
 	info, err := c.o.To.Store().Head(ctx, m.Object.Key)
 	if err != nil && !errors.Is(err, store.Denied) {
 		return fmt.Errorf("check the copy of backup %s: %w", m.ID, err)
@@ -380,7 +377,7 @@ func (c *copier) checkArrived(ctx context.Context, m *manifest.Manifest) error {
 	if err == nil && info.Size == m.Object.Size && info.SHA256 == m.Object.SHA256 {
 		return nil
 	}
-	if err := scratch.CheckObject(ctx, c.o.To, m, nil); err != nil {
+	if err := rebuild.CheckObject(ctx, c.o.To, m, nil); err != nil {
 		return fmt.Errorf("check the copy of backup %s: %w", m.ID, err)
 	}
 	return nil

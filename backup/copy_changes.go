@@ -14,7 +14,6 @@ import (
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -46,7 +45,7 @@ func (c *copier) copyChanges(ctx context.Context, from *repo.Catalog, out *Copie
 			missing = append(missing, s)
 			continue
 		}
-		out.Changes.Skipped += fold.Count(s) // its copy was hashed, and written exclusively
+		out.Changes.Skipped += repo.CountSegments(s) // its copy was hashed, and written exclusively
 		c.advance(s.Size)
 	}
 	for batch, err := range repo.RemainingInBatches(ctx, c.o.From, missing) {
@@ -57,7 +56,7 @@ func (c *copier) copyChanges(ctx context.Context, from *repo.Catalog, out *Copie
 			return err
 		}
 	}
-	if n := fold.Count(missing...) - out.Changes.Copied - out.Changes.Failed; n > 0 {
+	if n := repo.CountSegments(missing...) - out.Changes.Copied - out.Changes.Failed; n > 0 {
 		out.Changes.Failed += n
 		out.Changes.Problems = append(out.Changes.Problems, verify.Damage{
 			Key: c.o.From.Store().String(), Problem: term.Counted(n, "segment was", "segments were") +

@@ -8,14 +8,13 @@ import (
 	"fmt"
 	"strings"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/adoption"
-	"etcd-steward/internal/backup/lineage"
 )
 
 const identityKey = "repository.json"
@@ -30,7 +29,7 @@ func (c *copier) copyDocuments(ctx context.Context, out *Copied) error {
 			if err != nil {
 				return fmt.Errorf("list %s: %w", prefix, err)
 			}
-			if c.o.Recent && strings.HasPrefix(info.Key, adoption.Prefix) { // too large for every run
+			if c.o.Recent && strings.HasPrefix(info.Key, repo.AdoptionPrefix) { // too large for every run
 				if _, err := c.o.To.Store().Head(ctx, info.Key); err == nil {
 					continue
 				}
@@ -53,11 +52,11 @@ func (c *copier) copyDocuments(ctx context.Context, out *Copied) error {
 			out.DocumentProblems = append(out.DocumentProblems, verify.Damage{Key: key, Problem: problem})
 		}
 	}
-	if err := lineage.CopyNotes(ctx, c.o.From, c.o.To); err != nil {
+	if err := timeline.CopyNotes(ctx, c.o.From, c.o.To); err != nil {
 		return err
 	}
-	if err := roster.CopyTo(ctx, c.o.From.Documents(), c.o.To.Documents()); !sealed.Unusable(err) {
-		return sealed.ExceptRefusal(err)
+	if err := coord.CopyRoster(ctx, c.o.From.Documents(), c.o.To.Documents()); !object.Unusable(err) {
+		return object.ExceptRefusal(err)
 	}
 	return nil // the backups matter more
 }

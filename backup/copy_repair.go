@@ -8,20 +8,19 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 )
 
 // allResults returns a repository's verification results, whoever signed them. To a copy, a failed one is
 // only a reason to read the object, or to leave the result behind.
-func allResults(r *repo.Repo) marks.Marks {
-	return marks.Of(&sealed.Documents{Store: r.Store(), Cluster: r.Cluster()})
+func allResults(r *repo.Repo) coord.Marks {
+	return coord.MarksOf(&object.Documents{Store: r.Store(), Cluster: r.Cluster()})
 }
 
 // repair replaces an object of the second store by the first one's, which must have a size and a hash, if
@@ -79,7 +78,7 @@ func (c *copier) repairSegments(ctx context.Context, from *repo.Catalog, out *Co
 		}
 		passed := func(s object.Segment) bool {
 			return !slices.ContainsFunc(results,
-				func(v marks.VerifiedRange) bool { return !v.OK && v.First <= s.Last && s.First <= v.Last })
+				func(v coord.VerifiedRange) bool { return !v.OK && v.First <= s.Last && s.First <= v.Last })
 		}
 		suspects := slices.DeleteFunc(from.SegmentsOf(t),
 			func(s object.Segment) bool { return !s.Copied || passed(s) })
@@ -123,13 +122,13 @@ func (c *copier) compareSegment(ctx context.Context, s object.Segment, sum objec
 
 // repairKits reads the node kits that were in both stores. They are small, and have no stored results.
 func (c *copier) repairKits(ctx context.Context, from *repo.Catalog, out *Copied) error {
-	theirs := kits.Of(c.o.To.Documents())
+	theirs := kit.StoreOf(c.o.To.Documents())
 	for _, l := range c.there.Kits {
-		same := func(o sealed.Named[object.KitName]) bool { return o.Key == l.Key }
+		same := func(o object.Named[object.KitName]) bool { return o.Key == l.Key }
 		if !l.ID.Manifest || !slices.ContainsFunc(from.Kits, same) {
 			continue
 		}
-		var k *kits.Kit
+		var k *kit.Manifest
 		_, err := c.copyDocument(ctx, l.Key)
 		if err == nil {
 			k, err = theirs.Inspect(ctx, l)

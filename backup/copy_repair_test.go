@@ -12,15 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // A storePair is the repository of a cluster that is not the first one's, and its copy.
@@ -40,7 +40,7 @@ func newStorePair(t *testing.T) storePair {
 	create(t, o)
 	recordUntil(t, p.create, func() { etcd.Client(t).Put(t.Context(), "key", "value") }, 2)
 	create(t, p.create)
-	_, _, err := kits.Of(o.Repo.Documents()).Put(t.Context(), "h", []byte("kit"), o.Spool.Recipients, time.Now())
+	_, _, err := kit.StoreOf(o.Repo.Documents()).Put(t.Context(), "h", []byte("kit"), o.Spool.Recipients, time.Now())
 	p.check(err)
 	p.check(o.Repo.Signers().Change(t.Context(), host.Signer, false,
 		func(l *trust.AllowedSigners) (bool, error) { return l.Allow(host.Pin(), trust.Host, time.Now()) }))

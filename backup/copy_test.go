@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -220,12 +220,12 @@ func TestCopyChanges(t *testing.T) {
 	}
 	line := c.Segments[0].Timeline
 	at := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
-	own := marks.VerifiedRange{
-		First: c.Segments[0].First, Last: c.Segments[2].Last, Level: marks.LevelRebuilt,
+	own := coord.VerifiedRange{
+		First: c.Segments[0].First, Last: c.Segments[2].Last, Level: coord.LevelRebuilt,
 		OK: true, At: at, Host: "there",
 	}
 	if err := there.repo.Marks().PutVerifiedRanges(t.Context(), line, 1,
-		[]marks.VerifiedRange{own}); err != nil {
+		[]coord.VerifiedRange{own}); err != nil {
 		t.Fatal(err)
 	}
 

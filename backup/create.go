@@ -11,17 +11,14 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/backup/dbfile/outline"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/version"
 )
@@ -68,7 +65,7 @@ type CreateOptions struct {
 //
 // A cluster that does not belong to this repository is refused (fail.Unsafe) before anything is streamed.
 // One that contradicts a history which is still being recorded is refused before anything is stored.
-func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
+func Create(ctx context.Context, o CreateOptions) (*object.Manifest, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -77,7 +74,7 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 	}
 	o.Spool.Outline = true
 	m, err := o.attempt(ctx)
-	undecided, ok := errors.AsType[*outline.UndecidedError](err)
+	undecided, ok := errors.AsType[*dbfile.OutlineUndecidedError](err)
 	if !ok {
 		return m, err
 	}
@@ -90,7 +87,7 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 }
 
 // attempt reads the history, takes a snapshot and stores it.
-func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error) {
+func (o *CreateOptions) attempt(ctx context.Context) (*object.Manifest, error) {
 	if err := o.Repo.Trust().CheckOwnKey(); err != nil {
 		return nil, err
 	}
@@ -119,7 +116,7 @@ func (o *CreateOptions) spoolOptions() snapshot.SpoolOptions {
 
 // backUp stores a member's snapshot as a backup of its cluster.
 func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past history,
-) (*manifest.Manifest, error) {
+) (*object.Manifest, error) {
 	if o.Chosen != nil {
 		o.Chosen(member)
 	}
@@ -144,7 +141,7 @@ func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past
 	if err != nil {
 		return nil, errors.Join(err, wrapNonNil("remove the spool", s.Close()))
 	}
-	var m *manifest.Manifest
+	var m *object.Manifest
 	line, d, err := o.placeSnapshot(ctx, s, member, past)
 	if err == nil {
 		m = o.draft(s, member, line, id)
@@ -189,10 +186,10 @@ func requireDecision(recipients []age.Recipient, unencrypted bool) error {
 // another daemon publishes meanwhile may be newer although no history was cut.
 type history struct {
 	*repo.Past
-	lineage *lineage.History
-	marks   []marks.Recorded // read only if the newest backup may be forged
+	lineage *timeline.History
+	marks   []coord.Recorded // read only if the newest backup may be forged
 	// open has what is known of the timelines that the snapshot may continue.
-	open map[object.Timeline]continuity.Past
+	open map[object.Timeline]timeline.Past
 
 	survey survey
 	// mustContinue makes a snapshot that contradicts it fail with errOtherHistory.
@@ -215,7 +212,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (history, error) {
 	})
 	g.Go(func() (err error) {
 		if catalog, err = repo.BackupCatalog(gctx, o.Repo); err == nil {
-			past.lineage, err = lineage.Read(gctx, o.Repo, catalog)
+			past.lineage, err = timeline.ReadHistory(gctx, o.Repo, catalog)
 		}
 		return err
 	})
@@ -246,7 +243,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (history, error) {
 }
 
 // upload stores the snapshot while it is checked, and completes the manifest.
-func (o *CreateOptions) upload(ctx context.Context, s *snapshot.Spool, m *manifest.Manifest,
+func (o *CreateOptions) upload(ctx context.Context, s *snapshot.Spool, m *object.Manifest,
 	early *earlyUpload,
 ) error {
 	var info dbfile.Info
@@ -277,13 +274,13 @@ func (o *CreateOptions) upload(ctx context.Context, s *snapshot.Spool, m *manife
 // draft returns the manifest with everything known before the check.
 func (o *CreateOptions) draft(s *snapshot.Spool, member snapshot.Member, line object.Timeline,
 	id object.SnapshotID,
-) *manifest.Manifest {
-	m := &manifest.Manifest{
+) *object.Manifest {
+	m := &object.Manifest{
 		ID: id, Cluster: o.Repo.Cluster(), Timeline: line,
-		Database: manifest.Database{
+		Database: object.Database{
 			Revision: s.Revision, CompactRevision: s.CompactRevision, Size: s.Size, SHA256: s.SHA256,
 		},
-		Source: manifest.Source{
+		Source: object.Source{
 			EtcdVersion: s.EtcdVersion, MemberID: fmt.Sprintf("%016x", member.ID), MemberName: member.Name,
 			Leader: member.Leader, Quorum: member.Quorum, RaftTerm: member.RaftTerm,
 			RaftIndex: member.RaftIndex, Host: o.Host, Steward: version.Get().Version, Seconds: s.Seconds,

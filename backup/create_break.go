@@ -11,30 +11,29 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // A descent is what a snapshot shows about the history that it belongs to.
 type descent struct {
 	file    dbfile.History // open only while the snapshot is placed
 	member  snapshot.Member
-	cluster lineage.Cluster
+	cluster timeline.Cluster
 	term    uint64 // 0 without a quorum
-	reading continuity.Reading
-	resumes bool   // see lineage.History.Resumes
+	reading timeline.SnapshotReading
+	resumes bool   // see timeline.History.Resumes
 	began   string // why it begins a timeline; "" if it does not
 	cause   string // began, if that rests on evidence
 	// continuesBreak reports that its timeline has snapshots, and is not the default anyway.
 	continuesBreak bool
 }
 
-func (o *CreateOptions) clusterOf(member snapshot.Member) lineage.Cluster {
-	return lineage.Cluster{ID: member.ClusterID, Members: member.Members, Host: o.Host}
+func (o *CreateOptions) clusterOf(member snapshot.Member) timeline.Cluster {
+	return timeline.Cluster{ID: member.ClusterID, Members: member.Members, Host: o.Host}
 }
 
 // admit checks that a member's cluster belongs here.
-func (o *CreateOptions) admit(ctx context.Context, member snapshot.Member, h *lineage.History,
+func (o *CreateOptions) admit(ctx context.Context, member snapshot.Member, h *timeline.History,
 	seen time.Time,
 ) error {
 	if !o.Adopt {
@@ -60,7 +59,7 @@ func (o *CreateOptions) yield(ctx context.Context, d descent, past history, caus
 	case moves != "" && !d.member.Quorum && len(d.member.Members) > 1 && !d.continuesBreak:
 		return &variantError{d.member, fmt.Sprintf("%s has no quorum, and %s", d.member.Name, moves)}
 	}
-	return h.Yield(ctx, d.cluster, cause, lineage.Grace)
+	return h.Yield(ctx, d.cluster, cause, timeline.LiveGrace)
 }
 
 // placeSnapshot returns the timeline of a spooled snapshot, and tells later readers how it came about.
@@ -102,7 +101,7 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 // compareWithImport applies the rule to a snapshot that displaces an imported file as the default. A file
 // cannot overrule a timeline's own snapshots, so only the first of them can be a break. Otherwise the file
 // is kept, as the last point before a doubt.
-func (o *CreateOptions) compareWithImport(ctx context.Context, h *lineage.History, d *descent,
+func (o *CreateOptions) compareWithImport(ctx context.Context, h *timeline.History, d *descent,
 	t object.Timeline,
 ) error {
 	file := h.DefaultImport()
@@ -115,8 +114,8 @@ func (o *CreateOptions) compareWithImport(ctx context.Context, h *lineage.Histor
 	}
 	v, err := o.compare(ctx, d, known, file)
 	switch {
-	case err != nil, v.Answer == continuity.Same:
-	case v.Answer == continuity.Different && h.LastSnapshot(t) == nil:
+	case err != nil, v.Answer == timeline.Same:
+	case v.Answer == timeline.Different && h.LastSnapshot(t) == nil:
 		d.began, d.cause = v.Why, v.Why
 	default:
 		_ = h.NoteDoubt(ctx, file, known.Reach, o.Now()) // coordination must not stop a backup

@@ -13,14 +13,13 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/integration/recordtest"
+	"etcd-steward/integration/storetest"
 )
 
 // A breakRig is a real cluster that is backed up, and can lose its data.
@@ -84,7 +83,7 @@ func (r *breakRig) swapData(with string, flags ...string) string {
 }
 
 func (r *breakRig) record(host string) *recordtest.Recorder {
-	rec, err := recordtest.Start(record.Options{
+	rec, err := recordtest.Start(recorder.Options{
 		Repo: r.o.Repo, Cluster: r.o.Cluster, Recipients: r.o.Spool.Recipients,
 		SpoolDir: r.TempDir(), Host: host,
 	})
@@ -94,11 +93,11 @@ func (r *breakRig) record(host string) *recordtest.Recorder {
 }
 
 // want checks the number of open breaks, and the value of "key" at the default restore point.
-func (r *breakRig) want(breaks int, value string) []lineage.Break {
+func (r *breakRig) want(breaks int, value string) []timeline.Break {
 	r.Helper()
 	c, err := r.o.Repo.Catalog(r.Context())
 	r.check(err)
-	h, err := lineage.Read(r.Context(), r.o.Repo, c)
+	h, err := timeline.ReadHistory(r.Context(), r.o.Repo, c)
 	r.check(err)
 	if got := valueAt(r.T, r.o.Repo, r.id, point.Point{}); got != value || len(h.Open()) != breaks {
 		r.Fatalf("the default has %q, with the breaks %+v; want %q and %d", got, h.Open(), value, breaks)
@@ -188,12 +187,12 @@ func TestStray(t *testing.T) {
 			r.check(refused.Stop())
 		}
 		stray.write("stray", keys)
-		if _, err := Create(t.Context(), stray.o); !errors.Is(err, lineage.ErrStray) {
+		if _, err := Create(t.Context(), stray.o); !errors.Is(err, timeline.ErrStray) {
 			t.Fatalf("backup of a stray etcd with %d keys: %v", keys, err)
 		}
 		refused = stray.record("stray")
 		lab.Eventually(t, time.Minute, "its recorder stands aside", func() error {
-			if s := refused.Status(); !strings.Contains(s.Problem, lineage.ErrStray.Error()) {
+			if s := refused.Status(); !strings.Contains(s.Problem, timeline.ErrStray.Error()) {
 				return fmt.Errorf("%+v", s)
 			}
 			return nil
@@ -211,9 +210,9 @@ func TestNotesAfterManifest(t *testing.T) {
 	r := newBreakRig(t)
 	_, st := directory(t)
 	var stored atomic.Bool
-	away := faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+	away := storetest.WithHooks(st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 		if strings.Contains(key, "sample") && !stored.Load() {
-			return faults.Dead(op, key)
+			return storetest.DeadError(op, key)
 		}
 		if strings.Contains(key, "/snapshots/") && strings.HasSuffix(key, ".json") {
 			stored.Store(true)
@@ -225,11 +224,11 @@ func TestNotesAfterManifest(t *testing.T) {
 	m := create(t, r.o)
 	c, err := r.o.Repo.Catalog(t.Context())
 	r.check(err)
-	h, err := lineage.Read(t.Context(), r.o.Repo, c)
+	h, err := timeline.ReadHistory(t.Context(), r.o.Repo, c)
 	r.check(err)
 	past, err := h.SnapshotPast(t.Context(), m)
 	r.check(err)
-	if last, _ := past.Newest(rev, continuity.Record); last.Revision != rev {
+	if last, _ := past.Newest(rev, timeline.FactRecord); last.Revision != rev {
 		t.Errorf("the facts %v lack the record of revision %d", past.Facts, rev)
 	}
 }

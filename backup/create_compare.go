@@ -8,11 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 )
 
 // keptHashAge is how long the hashes of a compaction count as a comparison. Those of Kubernetes are at most
@@ -55,7 +53,7 @@ func (s survey) witnesses(m snapshot.Member, last *probe.Comparison) (all []snap
 		if last.Of(a.MemberID) != nil {
 			previous = max(previous, a.MemberID)
 		}
-		isApart := func(side sides.Side) bool { return side.Has(a.MemberID) && !side.Has(m.ID) }
+		isApart := func(side probe.Side) bool { return side.Has(a.MemberID) && !side.Has(m.ID) }
 		if a.Quorum && !a.Learner && !slices.ContainsFunc(s.Sides, isApart) {
 			all = append(all, snapshot.Member{
 				Endpoint: a.Endpoint, ID: a.MemberID, ClusterID: m.ClusterID,
@@ -101,11 +99,11 @@ func (o *CreateOptions) isOutdated(kept probe.Hash, past history) bool {
 }
 
 // confirm decides whether a backup counts as proven, and stores that before its manifest.
-func (o *CreateOptions) confirm(ctx context.Context, m *manifest.Manifest, member snapshot.Member,
+func (o *CreateOptions) confirm(ctx context.Context, m *object.Manifest, member snapshot.Member,
 	past history, skipped error,
 ) {
 	if !o.isConfirmed(member, past) {
-		m.Confirmation = manifest.Unconfirmed
+		m.Confirmation = object.Unconfirmed
 		why := "no other voter answers with a quorum"
 		if skipped != nil {
 			why = strings.ReplaceAll(skipped.Error(), "\n", "; ")
@@ -118,9 +116,9 @@ func (o *CreateOptions) confirm(ctx context.Context, m *manifest.Manifest, membe
 }
 
 // noteComparison only warns of a failure: coordination must not stop a backup. m may be nil.
-func (o *CreateOptions) noteComparison(ctx context.Context, past history, m *manifest.Manifest) {
+func (o *CreateOptions) noteComparison(ctx context.Context, past history, m *object.Manifest) {
 	var unconfirmed []object.SnapshotID
-	if m != nil && m.Confirmation == manifest.Unconfirmed {
+	if m != nil && m.Confirmation == object.Unconfirmed {
 		unconfirmed = append(unconfirmed, m.ID)
 	}
 	v := past.survey.view

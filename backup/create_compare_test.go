@@ -16,10 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // A trio is a cluster with a store, whose snapshot streams are counted.
@@ -63,12 +63,12 @@ func (c *trio) newStore() {
 		})}
 }
 
-func (c *trio) history() *lineage.History {
-	return must(lineage.Read(c.t.Context(), c.Repo, must(c.Repo.Catalog(c.t.Context()))))
+func (c *trio) history() *timeline.History {
+	return must(timeline.ReadHistory(c.t.Context(), c.Repo, must(c.Repo.Catalog(c.t.Context()))))
 }
 
 // expect takes a backup, and checks the number of streams unless that is 0.
-func (c *trio) expect(when string, want manifest.Confirmation, streams, variants int) *manifest.Manifest {
+func (c *trio) expect(when string, want object.Confirmation, streams, variants int) *object.Manifest {
 	c.t.Helper()
 	c.streams, c.warnings = nil, nil
 	m, err := Create(c.t.Context(), c.CreateOptions)
@@ -100,13 +100,13 @@ func TestLargeMemberIsOutvoted(t *testing.T) {
 		}
 	}
 	for _, when := range []string{"in an empty store", "again"} {
-		m := c.expect(when, manifest.Proven, 0, 1)
+		m := c.expect(when, object.Proven, 0, 1)
 		if m.Database.HashKV != right || !c.history().Comparison().Differs() {
 			t.Fatalf("%s: the backup is of %s; noted: %v", when, m.Source.MemberName, c.history().Comparison())
 		}
 	}
 	c.CreateOptions.Cluster.Local = true
-	if m := c.expect("that member is asked for", manifest.Unconfirmed, 0, 2); !lineage.IsVariant(m) {
+	if m := c.expect("that member is asked for", object.Unconfirmed, 0, 2); !timeline.IsVariant(m) {
 		t.Error("its data is the cluster's backup")
 	}
 	if n := c.ComputedHashes(t) - computed; n != 0 {
@@ -119,7 +119,7 @@ func TestLargeMemberIsOutvoted(t *testing.T) {
 	c.Stop(2)
 	c.WaitHealthy(t, 0, 1)
 	c.newStore()
-	m := c.expect("without a third", manifest.Unconfirmed, 0, 1)
+	m := c.expect("without a third", object.Unconfirmed, 0, 1)
 	if other := c.history().Imports()[0].Member; other == m.Source.MemberName {
 		t.Errorf("%s is stored twice", other)
 	}
@@ -129,15 +129,15 @@ func TestStoredHistoryOutweighsLargeMajority(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, lab.EtcdOptions{})
 	c.FillLarge(t)
-	c.expect("all agree", manifest.Proven, 2, 0)
+	c.expect("all agree", object.Proven, 2, 0)
 	must(c.Client(t).Put(t.Context(), "last", "the-newest-value"))
 	c.Diverge(t, 0, "the-newest-value")
-	before := c.expect("all continue the backups, and one differs", manifest.Proven, 0, 1)
+	before := c.expect("all continue the backups, and one differs", object.Proven, 0, 1)
 	if before.Database.HashKV != c.HashKV(t, 2, 0).Hash {
 		t.Fatalf("the backup is of %s", before.Source.MemberName)
 	}
 	c.Diverge(t, 1, "the-newest-value")
-	m := c.expect("most differ", manifest.Unconfirmed, 0, 1)
+	m := c.expect("most differ", object.Unconfirmed, 0, 1)
 	if m.Timeline != before.Timeline || m.Database.HashKV != before.Database.HashKV {
 		t.Errorf("the backup is of %s, on timeline %s", m.Source.MemberName, m.Timeline)
 	}
@@ -179,7 +179,7 @@ func TestBusyMembersAgree(t *testing.T) {
 						must(cli.Compact(ctx, at))
 					}
 				}
-				c.expect(fmt.Sprint("round ", round), manifest.Proven, 2, 0)
+				c.expect(fmt.Sprint("round ", round), object.Proven, 2, 0)
 				asked[c.streams[0]], asked[c.streams[1]] = true, true
 			}
 			if len(asked) != 3 {
@@ -197,7 +197,7 @@ func TestSecondTransferIsOnlyTheLastResort(t *testing.T) {
 	for i := range 5 {
 		must(cli.Put(ctx, fmt.Sprint("medium", i), strings.Repeat(".", 1<<20)))
 	}
-	c.expect("small members", manifest.Proven, 1, 0)
+	c.expect("small members", object.Proven, 1, 0)
 	c.FillLarge(t)
 	compact := func() {
 		must(cli.Compact(ctx, must(cli.Put(ctx, "key", "v")).Header.Revision, clientv3.WithCompactPhysical()))
@@ -212,24 +212,24 @@ func TestSecondTransferIsOnlyTheLastResort(t *testing.T) {
 		}
 	}
 	c.before = hangs(2)
-	c.expect("the second hangs", manifest.Proven, 3, 0)
+	c.expect("the second hangs", object.Proven, 3, 0)
 	c.before = hangs(2, 3)
-	c.expect("both others hang", manifest.Unconfirmed, 3, 0)
+	c.expect("both others hang", object.Unconfirmed, 3, 0)
 	c.Spool.StallTimeout = 0
 	c.before = func(context.Context, int) {
 		if len(c.streams) == 2 {
 			compact()
 		}
 	}
-	c.expect("the snapshot's revision is compacted meanwhile", manifest.Unconfirmed, 0, 0)
+	c.expect("the snapshot's revision is compacted meanwhile", object.Unconfirmed, 0, 0)
 
 	c.before = nil
 	lab.Eventually(t, time.Minute, "the compaction's hashes spare the transfer", func() error {
-		if c.expect("after a compaction", manifest.Proven, 0, 0); len(c.streams) > 1 {
+		if c.expect("after a compaction", object.Proven, 0, 0); len(c.streams) > 1 {
 			return fmt.Errorf("streams of %v", c.streams)
 		}
 		return nil
 	})
 	c.Now = func() time.Time { return time.Now().Add(2 * time.Hour) }
-	c.expect("long after it", manifest.Proven, 2, 0)
+	c.expect("long after it", object.Proven, 2, 0)
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 )
@@ -35,7 +35,7 @@ func TestElectionDuringListing(t *testing.T) {
 	slow := createOptions(t, heldListing{st, released}, etcd)
 	signal := sync.OnceFunc(func() { close(surveyed) })
 	slow.Now = func() time.Time { signal(); return time.Now() } // first called to admit the member's cluster
-	var late *manifest.Manifest
+	var late *object.Manifest
 	go func() {
 		defer signal()
 		var err error

@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // signing returns a policy that signs with a new key and trusts the hosts of others. If there are none, no
@@ -37,7 +36,7 @@ func signing(t *testing.T, host string, others ...trust.Pin) (*trust.Policy, tru
 
 // forge stores what an attacker with write access to the store can: the data of a known backup under a
 // manifest of another timeline and revision.
-func forge(t *testing.T, st store.Store, real *manifest.Manifest, line object.Timeline, rev object.Revision) {
+func forge(t *testing.T, st store.Store, real *object.Manifest, line object.Timeline, rev object.Revision) {
 	t.Helper()
 	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), st, "main"))
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // image returns a copy of etcd's disk. Going back to it does not lower the raft term.
@@ -67,10 +67,10 @@ func TestOtherHistory(t *testing.T) {
 		"rolled back past the log, not past its mark": func(r *breakRig, line object.Timeline) {
 			r.recorded("common", 1)
 			image, docs := r.image(), r.o.Repo.Documents()
-			mark, err := docs.Read(r.Context(), marks.RecordedKey(line))
+			mark, err := docs.Read(r.Context(), coord.RecordedKey(line))
 			r.check(err)
 			r.recorded("last", 2)
-			_, err = docs.Write(r.Context(), marks.RecordedKey(line), mark, store.PutOptions{})
+			_, err = docs.Write(r.Context(), coord.RecordedKey(line), mark, store.PutOptions{})
 			r.check(err)
 			r.swapData(image)
 			r.write("new", 9)
@@ -293,7 +293,7 @@ func TestImportsAfterLoss(t *testing.T) {
 			unchecked := func() string {
 				c, err := r.o.Repo.Catalog(r.Context())
 				r.check(err)
-				h, err := lineage.Read(r.Context(), r.o.Repo, c)
+				h, err := timeline.ReadHistory(r.Context(), r.o.Repo, c)
 				r.check(err)
 				return h.Unchecked()
 			}

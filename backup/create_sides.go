@@ -8,16 +8,14 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 )
 
 // A survey is what the members have said before a snapshot.
 type survey struct {
-	sides.Cluster
+	probe.Grouping
 	view *probe.View
 	// first is the member that numbers speak for, or the local one if only that may be backed up.
 	first snapshot.Member
@@ -29,19 +27,19 @@ func (o *CreateOptions) surveyMembers(ctx context.Context) (survey, error) {
 		return survey{}, err
 	}
 	if o.Cluster.Local {
-		v = sides.Whole(ctx, o.Cluster.Access, v)
+		v = probe.WholeView(ctx, o.Cluster.Access, v)
 	}
-	sides.AddQuickHashes(ctx, o.Cluster.Access, v)
+	probe.AddQuickHashes(ctx, o.Cluster.Access, v)
 	return o.surveyOf(v)
 }
 
 func (o *CreateOptions) surveyOf(v *probe.View) (survey, error) {
 	first, err := snapshot.Choose(v, o.Cluster.Local)
-	return survey{sides.Of(v), v, first}, err
+	return survey{probe.SidesOf(v), v, first}, err
 }
 
 // memberOf returns the member to back a side up from.
-func (s survey) memberOf(side sides.Side, note string) (snapshot.Member, error) {
+func (s survey) memberOf(side probe.Side, note string) (snapshot.Member, error) {
 	if side.Has(s.first.ID) && note == "" {
 		return s.first, nil
 	}
@@ -61,10 +59,10 @@ var errOtherHistory = errors.New("the member contradicts the backups")
 
 // backUpSides stores the side that speaks for the cluster, and then the data of the others. Only a snapshot
 // shows whether a side continues the stored history.
-func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manifest.Manifest, err error) {
+func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *object.Manifest, err error) {
 	s := past.survey
 	if o.Cluster.Local {
-		if s.StateOf(s.first.ID) == sides.Diverged && !o.Adopt {
+		if s.StateOf(s.first.ID) == probe.MemberDiverged && !o.Adopt {
 			return nil, &variantError{s.first, s.first.Name + " has other data than " + s.namesOf(s.Sides[0])}
 		}
 		if m, err = o.backUp(ctx, s.first, past); err == nil && s.IsSplit() {
@@ -82,7 +80,7 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 	trial := past
 	trial.mustContinue = true
 	tried := false
-	speaker := s.Speaker(func(side sides.Side) bool {
+	speaker := s.Speaker(func(side probe.Side) bool {
 		member, unsuitable := s.memberOf(side, "")
 		if unsuitable != nil {
 			return true
@@ -105,7 +103,7 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 
 // backUpEither asks a second member before it opens a break, unless new hashes have shown that both are
 // alike.
-func (o *CreateOptions) backUpEither(ctx context.Context, past history) (*manifest.Manifest, error) {
+func (o *CreateOptions) backUpEither(ctx context.Context, past history) (*object.Manifest, error) {
 	s := past.survey
 	others := slices.DeleteFunc(slices.Clone(s.Sides[0]), func(a *probe.Answer) bool {
 		return a.MemberID == s.first.ID || !a.Quorum || a.Hash != nil && !s.view.Kept
@@ -121,7 +119,7 @@ func (o *CreateOptions) backUpEither(ctx context.Context, past history) (*manife
 	return m, err
 }
 
-func (s survey) namesOf(side sides.Side) string {
+func (s survey) namesOf(side probe.Side) string {
 	var names []string
 	for _, a := range side {
 		names = append(names, s.view.Agreed().NameOf(a.MemberID))
@@ -137,7 +135,7 @@ func (o *CreateOptions) warn(format string, args ...any) {
 }
 
 // keepSide stores the data of a side once, and says where it is. A failure does not fail the backup.
-func (o *CreateOptions) keepSide(ctx context.Context, side sides.Side, past history) string {
+func (o *CreateOptions) keepSide(ctx context.Context, side probe.Side, past history) string {
 	for _, a := range side {
 		stored, ok := past.Catalog.NewestOf(variantID(object.ClusterID(a.ClusterID), a.MemberID))
 		if ok {

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // Members differ in one value, so that only their hashes tell them apart.
@@ -21,7 +21,7 @@ func TestBackupsFollowTheStoredSide(t *testing.T) {
 	o.Differs = func(string) { warnings++ }
 	expect := func(when string, variants int) {
 		t.Helper()
-		h := must(lineage.Read(ctx, o.Repo, must(o.Repo.Catalog(ctx))))
+		h := must(timeline.ReadHistory(ctx, o.Repo, must(o.Repo.Catalog(ctx))))
 		line, _ := h.Default()
 		got := h.LastSnapshot(line).Database.HashKV
 		if got != right || len(h.Open()) > 0 || len(h.Imports()) != variants || warnings == 0 {

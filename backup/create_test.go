@@ -14,10 +14,10 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )

@@ -8,16 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // recorderAlive is the maximum age of the mark of a running recorder, which writes it every minute.
@@ -64,7 +62,7 @@ func (o *CreateOptions) timeline(ctx context.Context, past history, d *descent) 
 
 // contradicts returns why a snapshot does not continue a timeline; "" if it may.
 func (o *CreateOptions) contradicts(ctx context.Context, past history, d *descent, t object.Timeline,
-	mark marks.Recorded,
+	mark coord.Recorded,
 ) (_ string, err error) {
 	known, before := past.open[t]
 	if !before {
@@ -86,14 +84,14 @@ func (o *CreateOptions) contradicts(ctx context.Context, past history, d *descen
 	if why := o.returned(past, t); why != "" {
 		return cmp.Or(v.Contradiction(), why), nil
 	}
-	if v.Answer == continuity.CannotTell && d.cluster.Revision >= known.Reach {
+	if v.Answer == timeline.CannotTell && d.cluster.Revision >= known.Reach {
 		// Coordination must not stop a backup.
 		_ = past.lineage.NoteDoubt(ctx, last, known.Reach, o.Now())
 	}
 	return v.Contradiction(), nil
 }
 
-// returned is [lineage.History.Returned], unless a person accepts the cluster.
+// returned is [timeline.History.Returned], unless a person accepts the cluster.
 func (o *CreateOptions) returned(past history, t object.Timeline) string {
 	if o.Adopt {
 		return ""
@@ -102,21 +100,21 @@ func (o *CreateOptions) returned(past history, t object.Timeline) string {
 }
 
 // compare applies the rule to a snapshot. last is the timeline's newest one, if it has any.
-func (o *CreateOptions) compare(ctx context.Context, d *descent, known continuity.Past,
-	last *manifest.Manifest,
-) (_ continuity.Verdict, err error) {
-	if d.reading, err = continuity.ReadFile(ctx, d.file, known); err != nil {
-		return continuity.Verdict{}, err
+func (o *CreateOptions) compare(ctx context.Context, d *descent, known timeline.Past,
+	last *object.Manifest,
+) (_ timeline.Verdict, err error) {
+	if d.reading, err = timeline.ReadSnapshot(ctx, d.file, known); err != nil {
+		return timeline.Verdict{}, err
 	}
 	now := d.reading.Present
 	now.Term, now.Strangers = d.term, last != nil && d.cluster.IsStrangerTo(last)
 	if now.Revision < max(known.Reach, known.Highest) { // the member may only lag
 		alone := snapshot.Cluster{Access: o.Cluster.Access, Local: true} // others may have other data
 		alone.Endpoints = []string{d.member.Endpoint}
-		quorum, _ := lineage.Ask(ctx, alone.Look, o.Host)
+		quorum, _ := timeline.AskCluster(ctx, alone.Look, o.Host)
 		now.Revision = quorum.Revision
 	}
-	return continuity.Compare(known, now), nil
+	return timeline.Compare(known, now), nil
 }
 
 // continued returns the newest timeline whose running recorder vouches for a snapshot. That overrules a
@@ -127,7 +125,7 @@ func (o *CreateOptions) continued(ctx context.Context, past history, d *descent,
 	if m := past.Last; m != nil && past.lineage.IsEvidence(m.Signed) && m.ID.Time().After(alive) {
 		alive = m.ID.Time()
 	}
-	slices.SortFunc(past.marks, func(a, b marks.Recorded) int {
+	slices.SortFunc(past.marks, func(a, b coord.Recorded) int {
 		return cmp.Compare(b.Timeline.Cut, a.Timeline.Cut)
 	})
 	for _, mark := range past.marks {
@@ -140,8 +138,8 @@ func (o *CreateOptions) continued(ctx context.Context, past history, d *descent,
 			past.Last.Database.Revision <= mark.Highest && past.lineage.IsEvidence(past.Last.Signed):
 			continue // that backup claims nothing that the recorder has not seen
 		}
-		v, err := o.compare(ctx, d, lineage.MarkPast(mark), nil)
-		if err != nil || v.Answer == continuity.Same {
+		v, err := o.compare(ctx, d, timeline.MarkPast(mark), nil)
+		if err != nil || v.Answer == timeline.Same {
 			return mark.Timeline, err == nil, err
 		}
 	}
@@ -150,8 +148,8 @@ func (o *CreateOptions) continued(ctx context.Context, past history, d *descent,
 
 // readOpen reads what is known of the timelines that a cluster's next snapshot may be compared with.
 func (o *CreateOptions) readOpen(ctx context.Context, past history, id object.ClusterID,
-) (map[object.Timeline]continuity.Past, error) {
-	open := map[object.Timeline]continuity.Past{}
+) (map[object.Timeline]timeline.Past, error) {
+	open := map[object.Timeline]timeline.Past{}
 	first := past.firstOpen(id)
 	for t := first; t.Cut < repo.CutMax; t.Cut++ {
 		mark, marked, err := o.readMark(ctx, t)
@@ -176,7 +174,7 @@ func (o *CreateOptions) readOpen(ctx context.Context, past history, id object.Cl
 }
 
 // readMark returns a recorder's mark; false if there is none that this role may read.
-func (o *CreateOptions) readMark(ctx context.Context, t object.Timeline) (marks.Recorded, bool, error) {
+func (o *CreateOptions) readMark(ctx context.Context, t object.Timeline) (coord.Recorded, bool, error) {
 	mark, ok, err := o.Repo.Marks().Recorded(ctx, t)
 	if errors.Is(err, store.Denied) {
 		err = nil
@@ -190,7 +188,7 @@ func (h history) firstOpen(id object.ClusterID) object.Timeline {
 }
 
 // lastOn returns the newest readable manifest of a timeline; nil if it has none.
-func (h history) lastOn(t object.Timeline) *manifest.Manifest {
+func (h history) lastOn(t object.Timeline) *object.Manifest {
 	if h.Last != nil && h.Last.Timeline == t {
 		return h.Last
 	}
@@ -203,7 +201,7 @@ func (h history) checkedRevisions() (revs []revision.Revision) {
 		revs = append(revs, mark.Check)
 	}
 	for _, known := range h.open {
-		checked, _ := known.Newest(object.RevisionMax, continuity.Events)
+		checked, _ := known.Newest(object.RevisionMax, timeline.FactEvents)
 		revs = append(revs, checked.Revision)
 	}
 	return revs
@@ -219,7 +217,7 @@ func (o *CreateOptions) endOlder(ctx context.Context, c *repo.Catalog, line obje
 	marks, _ := point.ReadRecorded(ctx, o.Repo, &older)
 	for _, rec := range marks {
 		if rec.Ended == "" {
-			rec.Ended = lineage.ContinuedAs + line.String()
+			rec.Ended = timeline.ContinuedAs + line.String()
 			_ = o.Repo.Marks().PutRecorded(ctx, rec)
 		}
 	}

@@ -12,12 +12,11 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
@@ -162,8 +161,8 @@ func TestCreateWhileTimelineBegins(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ended := marks.Recorded{Timeline: create(t, o).Timeline, Highest: 11, Through: 11, Ended: "it was cut"}
-	begun := marks.Recorded{Timeline: ended.Timeline, Highest: 5, Through: 5, Check: 5}
+	ended := coord.Recorded{Timeline: create(t, o).Timeline, Highest: 11, Through: 11, Ended: "it was cut"}
+	begun := coord.Recorded{Timeline: ended.Timeline, Highest: 5, Through: 5, Check: 5}
 	begun.Timeline.Cut, begun.CheckSHA256 = 2, object.SHA256{1}
 	cut := sync.OnceFunc(func() {
 		m := o.Repo.Marks()
@@ -179,7 +178,7 @@ func TestCreateWhileTimelineBegins(t *testing.T) {
 	}
 }
 
-func create(t *testing.T, o CreateOptions) *manifest.Manifest {
+func create(t *testing.T, o CreateOptions) *object.Manifest {
 	t.Helper()
 	m, err := Create(t.Context(), o)
 	if err != nil {
@@ -208,9 +207,9 @@ func recordUntil(t *testing.T, o CreateOptions, do func(), through object.Revisi
 }
 
 // startRecorder starts a recorder, which runs until stop is called.
-func startRecorder(t *testing.T, o CreateOptions) (rec *record.Recorder, stop func()) {
+func startRecorder(t *testing.T, o CreateOptions) (rec *recorder.Recorder, stop func()) {
 	t.Helper()
-	rec, err := record.New(record.Options{
+	rec, err := recorder.New(recorder.Options{
 		Repo: o.Repo, Cluster: o.Cluster, Recipients: o.Spool.Recipients,
 		SpoolDir: filepath.Join(t.TempDir(), "spool"), Host: o.Host,
 		Flush: 200 * time.Millisecond, Progress: 200 * time.Millisecond, MarkEvery: 200 * time.Millisecond,
@@ -223,7 +222,7 @@ func startRecorder(t *testing.T, o CreateOptions) (rec *record.Recorder, stop fu
 	done := make(chan error, 1)
 	go func() { done <- rec.Run(ctx) }()
 	lab.Eventually(t, time.Minute, "recording", func() error {
-		if s := rec.Status(); s.State != record.Recording {
+		if s := rec.Status(); s.State != recorder.Recording {
 			return fmt.Errorf("%s: %s", s.State, s.Problem)
 		}
 		return nil
@@ -246,7 +245,7 @@ func valueAt(t *testing.T, r *repo.Repo, id age.Identity, p point.Point) (value 
 	if err != nil {
 		t.Fatal(err)
 	}
-	for kv, err := range v.Get(t.Context(), l, keys.Prefix("key")) {
+	for kv, err := range v.Get(t.Context(), l, query.Prefix("key")) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 )
 
@@ -81,7 +81,7 @@ func (u *earlyUpload) Read(p []byte) (int, error) {
 
 // complete reports whether the upload has become the data of m. If not, the caller uploads the file: that
 // also works where the store refuses parts, or was unreachable during the stream. u may be nil.
-func (u *earlyUpload) complete(ctx context.Context, m *manifest.Manifest, spool io.ReaderAt, p point.Progress,
+func (u *earlyUpload) complete(ctx context.Context, m *object.Manifest, spool io.ReaderAt, p point.Progress,
 ) (bool, error) {
 	defer u.abort()
 	if u == nil || u.key != m.Object.Key || u.spool != spool { // a repeated snapshot has another file

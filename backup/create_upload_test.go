@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // dataPuts is a store that notes how each upload of a snapshot has ended. early may change an early one.
@@ -141,7 +141,7 @@ func TestEarlyUpload(t *testing.T) {
 				t.Fatalf("got %v after the uploads %q, want %q", err, puts.ends, c.ends)
 			}
 			if !c.fails {
-				if err := scratch.CheckObject(ctx, o.Repo, m, nil); err != nil {
+				if err := rebuild.CheckObject(ctx, o.Repo, m, nil); err != nil {
 					t.Error(err)
 				}
 			}
@@ -163,7 +163,7 @@ func endFirstTimeline(t *testing.T, o CreateOptions) {
 	t.Helper()
 	s, err := o.surveyMembers(t.Context())
 	if err == nil {
-		err = o.Repo.Marks().PutRecorded(t.Context(), marks.Recorded{
+		err = o.Repo.Marks().PutRecorded(t.Context(), coord.Recorded{
 			Timeline: object.Timeline{Cluster: s.first.ClusterID, Cut: 1}, Time: time.Now(), Ended: "cut",
 		})
 	}

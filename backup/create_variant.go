@@ -6,10 +6,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -34,7 +33,7 @@ func variantID(cluster object.ClusterID, member uint64) object.ClusterID {
 
 // setAside stores a variant in place of the backup that was asked for.
 func (o *CreateOptions) setAside(ctx context.Context, e *variantError, past history,
-) (m *manifest.Manifest, err error) {
+) (m *object.Manifest, err error) {
 	_, stored := past.Catalog.NewestOf(variantID(e.member.ClusterID, e.member.ID))
 	if !stored || !o.Scheduled {
 		m, err = o.storeVariant(ctx, e.member, past)
@@ -50,7 +49,7 @@ func (o *CreateOptions) setAside(ctx context.Context, e *variantError, past hist
 }
 
 func (o *CreateOptions) storeVariant(ctx context.Context, member snapshot.Member, past history,
-) (*manifest.Manifest, error) {
+) (*object.Manifest, error) {
 	line := object.Timeline{Cluster: variantID(member.ClusterID, member.ID)}
 	last, _ := past.Catalog.NewestOf(line.Cluster)
 	line.Cut = 1 + last.Timeline.Cut
@@ -61,14 +60,14 @@ func (o *CreateOptions) storeVariant(ctx context.Context, member snapshot.Member
 	}
 	defer func() { _ = s.Close() }() // the next snapshot cleans the spool
 	m := o.draft(s, member, line, id)
-	m.Source, m.Confirmation = lineage.AsImport(m.Source), manifest.Unconfirmed
+	m.Source, m.Confirmation = timeline.AsImport(m.Source), object.Unconfirmed
 	err = o.upload(ctx, s, m, nil)
 	if err != nil {
 		return nil, err
 	}
 	// Without this note, a higher revision could make it the default.
-	err = past.lineage.NoteImport(ctx, lineage.Import{
-		ID: id, Timeline: line, FileTime: id.Time(), Rank: lineage.SetAside,
+	err = past.lineage.NoteImport(ctx, timeline.Import{
+		ID: id, Timeline: line, FileTime: id.Time(), Rank: timeline.RankSetAside,
 	})
 	if err != nil {
 		return nil, err

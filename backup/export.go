@@ -14,11 +14,10 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/atomicfile"
-	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/fail"
 )
 
@@ -53,7 +52,7 @@ type Exported struct {
 	// NewRevision is the file's after a bump; 0 without one.
 	NewRevision object.Revision `json:"new_revision,omitempty"`
 	// History says what the file has of its history.
-	History compactcopy.History `json:"-"`
+	History dbfile.HistoryState `json:"-"`
 }
 
 // Export writes a restore point in the format of `etcdctl snapshot save`: the database followed by its
@@ -82,7 +81,7 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 		}
 	}
 	growth, _ := l.Growth()
-	s, err := scratch.New(dir, l.Snapshot.ContentSize()+growth)
+	s, err := rebuild.NewScratchDir(dir, l.Snapshot.ContentSize()+growth)
 	if err != nil {
 		return nil, fail.Hint(err, hint)
 	}
@@ -118,14 +117,14 @@ func (o *ExportOptions) bumped(at object.Revision) (object.Revision, error) {
 
 // writeContent writes the point's content to the scratch file, and bumps it to out.NewRevision unless that is
 // 0. It completes out.
-func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *scratch.Dir, out *Exported,
+func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *rebuild.ScratchDir, out *Exported,
 ) (err error) {
 	m := l.Snapshot
-	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),
+	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),
 		false); err != nil {
 		return l.ExplainLocked(wantingSnapshot(ctx, err, "by its ID"))
 	}
-	if err := scratch.CheckTrailer(ctx, m, s.File.Name()); err != nil {
+	if err := rebuild.CheckTrailer(ctx, m, s.File.Name()); err != nil {
 		return wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "by its ID")
 	}
 	switch {
@@ -150,19 +149,19 @@ func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *s
 }
 
 // dropHistory replaces the scratch file by a copy without history. Without room, it adds a note to the point.
-func dropHistory(ctx context.Context, l *point.Located, s *scratch.Dir) (compactcopy.History, error) {
+func dropHistory(ctx context.Context, l *point.Located, s *rebuild.ScratchDir) (dbfile.HistoryState, error) {
 	path := s.File.Name()
-	_, err := compactcopy.Replace(ctx, path)
-	if noRoom, full := errors.AsType[*compactcopy.NoRoomError](err); full {
+	_, err := dbfile.DropHistory(ctx, path)
+	if noRoom, full := errors.AsType[*dbfile.NoRoomError](err); full {
 		l.Notes = append(l.Notes, noRoom.Error())
-		return compactcopy.Needless, nil
+		return dbfile.HistoryNeedless, nil
 	}
 	if err != nil {
-		return compactcopy.Needless, err
+		return dbfile.HistoryNeedless, err
 	}
 	_ = s.File.Close() // it has no name any more
 	s.File, err = os.OpenFile(path, os.O_RDWR, 0)
-	return compactcopy.Dropped, err
+	return dbfile.HistoryDropped, err
 }
 
 // bumpFile bumps a database, and removes etcd's hash from its end. As in etcdutl, the size tells if it has
@@ -196,7 +195,7 @@ func addTrailer(ctx context.Context, f *os.File) error {
 }
 
 // deliver gives the checked file its name, or streams it.
-func (o *ExportOptions) deliver(ctx context.Context, s *scratch.Dir, size int64) error {
+func (o *ExportOptions) deliver(ctx context.Context, s *rebuild.ScratchDir, size int64) error {
 	if o.Stream != nil {
 		s.Unlink() // the reader may stall, and no signal ends a write
 		n, err := io.Copy(o.Stream, newFileReader(ctx, s.File, size, nil))

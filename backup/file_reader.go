@@ -6,7 +6,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 )
 
@@ -34,7 +34,7 @@ func (r *fileReader) Read(p []byte) (int, error) {
 }
 
 // uploadFile stores a file as a backup's data.
-func uploadFile(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f io.ReaderAt,
+func uploadFile(ctx context.Context, r *repo.Repo, m *object.Manifest, f io.ReaderAt,
 	p point.Progress,
 ) error {
 	size := m.Object.Size

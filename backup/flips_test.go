@@ -17,17 +17,17 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // damages is how often the repository is damaged: "10,000 random flips over every object kind: all found,
@@ -70,25 +70,25 @@ func fullRig(t *testing.T) *rig {
 		ClusterID: 0xc2, From: first.ID,
 		Timeline: first.Timeline, Revision: first.Database.Revision, Restored: now, Host: "h",
 	}))
-	must(r.repo.Marks().PutVerification(t.Context(), marks.Verification{
-		ID: first.ID, Level: marks.LevelDatabase,
+	must(r.repo.Marks().PutVerification(t.Context(), coord.Verification{
+		ID: first.ID, Level: coord.LevelDatabase,
 		OK: true, At: now, Host: "h", Seconds: 1,
 	}))
-	plan := prune.PlansOf(r.repo).New(now, "h", "last 1", nil, []prune.Kept{{
+	plan := retention.PrunePlansOf(r.repo).New(now, "h", "last 1", nil, []retention.KeptBackup{{
 		ID: second.ID, Timeline: second.Timeline, Revision: second.Database.Revision,
 		Why: []string{"last"},
 	}})
-	must(prune.PlansOf(r.repo).Put(t.Context(), plan))
-	_, err := prune.PlansOf(r.repo).Execute(t.Context(), plan, prune.ExecuteOptions{})
+	must(retention.PrunePlansOf(r.repo).Put(t.Context(), plan))
+	_, err := retention.PrunePlansOf(r.repo).Execute(t.Context(), plan, retention.ExecuteOptions{})
 	must(err)
 	rev := second.Database.Revision
 	last := r.addSegments(t, second.Timeline, rev-5, 40)
-	must(r.repo.Marks().PutRecorded(t.Context(), marks.Recorded{
+	must(r.repo.Marks().PutRecorded(t.Context(), coord.Recorded{
 		Timeline: second.Timeline, Highest: last,
 		Through: last, Time: now, Host: "h",
 	}))
-	must(r.repo.Marks().PutVerifiedRanges(t.Context(), second.Timeline, 1, []marks.VerifiedRange{{
-		First: rev + 1, Last: last, Level: marks.LevelContent, OK: true, At: now,
+	must(r.repo.Marks().PutVerifiedRanges(t.Context(), second.Timeline, 1, []coord.VerifiedRange{{
+		First: rev + 1, Last: last, Level: coord.LevelContent, OK: true, At: now,
 		Host: "h",
 	}}))
 	_, private, err := ed25519.GenerateKey(nil)
@@ -268,7 +268,7 @@ func (r *rig) segmentOf(t *testing.T, line object.Timeline, first, last object.R
 		}
 		events = append(events, revision.Record{Revision: object.Revision(rev), Value: value})
 	}
-	h := changes.Header{
+	h := changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, First: first, Last: last,
 		EtcdVersion: "3.7.3", Host: "h", Steward: "test", Created: at,
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
@@ -25,7 +25,7 @@ func (l *longLog) history(t *testing.T, c *repo.Catalog, since, until point.Poin
 	}
 	out := []string{fmt.Sprint(s.First, s.Last, s.Complete, s.Stored())}
 	o := ViewOptions{Repo: l.repo, Scratch: t.TempDir()}
-	for c, err := range History(t.Context(), s, keys.Prefix(""), o) {
+	for c, err := range History(t.Context(), s, query.Prefix(""), o) {
 		if err != nil { // what came before cannot be trusted
 			return []string{out[0], problem(err)}
 		}

@@ -15,7 +15,6 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -76,7 +75,7 @@ func TestRemovalQueue(t *testing.T) {
 	t.Parallel()
 	r, line := newRig(t), object.Timeline{Cluster: testCluster, Cut: 1}
 	var want, got []string
-	for rev := range object.Revision(prune.SegmentsMax + 700) {
+	for rev := range object.Revision(retention.PlanSegmentsMax + 700) {
 		key := object.SegmentKey(line, rev+2, rev+2, object.NewSnapshotID(time.Unix(1e9+int64(rev), 0)), true)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(r.file(key)), 0o700),
 			os.WriteFile(r.file(key), nil, 0o600)); err != nil {
@@ -91,7 +90,7 @@ func TestRemovalQueue(t *testing.T) {
 	res.segments[2].Keep, want = true, slices.Delete(want, 999, 1000)[1:]
 	q := res.segmentsToGo()
 	for _, later := range []int{698, 0} {
-		var p prune.Plan
+		var p retention.PrunePlan
 		if err := q.moveTo(t.Context(), r.repo, &p); err != nil || p.SegmentsLater != later ||
 			len(p.Segments) != 1 || p.Segments[0].Why != "old" {
 			t.Fatalf("%d groups, and %d segments later, want %d: %v", len(p.Segments), p.SegmentsLater,

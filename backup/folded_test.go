@@ -15,13 +15,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
@@ -79,7 +78,7 @@ func (l *longLog) record(t *testing.T, first, last object.Revision, value string
 		events = append(events,
 			revision.Record{Revision: object.Revision(rev), Value: changestest.Marshal(kv)})
 	}
-	return l.addSegment(t, changes.Header{
+	return l.addSegment(t, changelog.Header{
 		ClusterID: testCluster, Timeline: object.Timeline{Cluster: testCluster, Cut: 1}, First: first,
 		Last: last, EtcdVersion: "3.7.3", Host: "h", Steward: "test", Created: l.timeOf(last),
 	}, events, nil, false, l.timeOf(last))
@@ -164,7 +163,7 @@ func TestFoldedLikePlain(t *testing.T) {
 				t.Fatal(err)
 			}
 			folded := l.folded(t)
-			if n := len(folded.Segments); fold.Count(folded.Segments...) != len(plain.Segments) || n > 160 {
+			if n := len(folded.Segments); repo.CountSegments(folded.Segments...) != len(plain.Segments) || n > 160 {
 				t.Fatalf("%d segments are folded into %d", len(plain.Segments), n)
 			}
 			l.compareListings(t, plain)

@@ -8,14 +8,12 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/version"
 )
 
@@ -47,7 +45,7 @@ type ImportOptions struct {
 
 // Import stores a snapshot file as a backup, after checking all of it. A file that is older than the
 // newest backup, or of another history, is never the default restore point.
-func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
+func Import(ctx context.Context, o ImportOptions) (*object.Manifest, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -57,14 +55,14 @@ func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 	if o.Addition != nil {
 		return o.addToArchive(ctx, o.Addition)
 	}
-	f, err := anyfile.Open(ctx, o.File, anyfile.Options{Scratch: o.Scratch, Progress: o.Progress})
+	f, err := foreign.Open(ctx, o.File, foreign.Options{Scratch: o.Scratch, Progress: o.Progress})
 	if err != nil {
-		return nil, anyfile.Wanting(err)
+		return nil, foreign.Wanting(err)
 	}
 	defer f.Close()
 	full, err := checkImport(ctx, f)
 	if err != nil {
-		return nil, anyfile.Wanting(err)
+		return nil, foreign.Wanting(err)
 	}
 	place, err := o.place(ctx, f, full.Info)
 	if err != nil {
@@ -81,10 +79,10 @@ func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 }
 
 // upload stores the data of a checked file, and returns the manifest that is still to be written.
-func (o *ImportOptions) upload(ctx context.Context, f *anyfile.File, full rebuild.Full, line object.Timeline,
-) (_ *manifest.Manifest, err error) {
+func (o *ImportOptions) upload(ctx context.Context, f *foreign.File, full rebuild.Full, line object.Timeline,
+) (_ *object.Manifest, err error) {
 	raft := f.Raft
-	s, err := scratch.New(o.Scratch, full.Size)
+	s, err := rebuild.NewScratchDir(o.Scratch, full.Size)
 	if err != nil {
 		return nil, err
 	}
@@ -93,16 +91,16 @@ func (o *ImportOptions) upload(ctx context.Context, f *anyfile.File, full rebuil
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: object.NewSnapshotID(o.Now()), Cluster: o.Repo.Cluster(), Timeline: line,
 		Database: verify.Database(full.Info, full.SHA256),
-		Source: manifest.Source{
+		Source: object.Source{
 			EtcdVersion: cmp.Or(raft.StorageVersion, raft.ClusterVersion), RaftTerm: raft.Term,
 			RaftIndex: raft.Index, Host: o.Host, Steward: version.Get().Version,
 		},
 	}
 	for _, member := range raft.Members {
-		m.Source.Members = append(m.Source.Members, manifest.ClusterMember{
+		m.Source.Members = append(m.Source.Members, object.ClusterMember{
 			Name: member.Name, PeerURLs: member.PeerURLs, ClientURLs: member.ClientURLs,
 		})
 	}
@@ -111,14 +109,14 @@ func (o *ImportOptions) upload(ctx context.Context, f *anyfile.File, full rebuil
 }
 
 // checkImport reads and checks the whole file.
-func checkImport(ctx context.Context, f *anyfile.File) (full rebuild.Full, err error) {
-	if err := f.Seal(ctx, anyfile.AcceptHashed); err != nil {
+func checkImport(ctx context.Context, f *foreign.File) (full rebuild.Full, err error) {
+	if err := f.Seal(ctx, foreign.AcceptHashed); err != nil {
 		return full, err
 	}
 	return checkSealed(ctx, f)
 }
 
-func checkSealed(ctx context.Context, f *anyfile.File) (full rebuild.Full, err error) {
+func checkSealed(ctx context.Context, f *foreign.File) (full rebuild.Full, err error) {
 	full.Info, err = f.Check(ctx)
 	full.Size, full.SHA256 = f.Size+sha256.Size, f.SHA256
 	return full, err

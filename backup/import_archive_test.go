@@ -6,23 +6,23 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/foreign/crondir"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/crondir"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // archiveFile imports etcd's present data as a file of some days ago.
 func (r *breakRig) archiveFile(days int) {
 	ctx := r.Context()
-	f, err := anyfile.Open(ctx, r.save(), anyfile.Options{})
+	f, err := foreign.Open(ctx, r.save(), foreign.Options{})
 	r.check(err)
 	defer f.Close()
-	r.check(f.Seal(ctx, anyfile.AcceptHashed))
+	r.check(f.Seal(ctx, foreign.AcceptHashed))
 	c, err := r.o.Repo.Catalog(ctx)
 	r.check(err)
-	a, err := lineage.ReadArchive(ctx, r.o.Repo, c)
+	a, err := timeline.ReadArchive(ctx, r.o.Repo, c)
 	r.check(err)
 	o := ImportOptions{Repo: r.o.Repo, Recipients: r.o.Spool.Recipients, Scratch: r.TempDir()}
 	facts := crondir.FileFacts{Time: time.Now().AddDate(0, 0, -days), Basis: crondir.ByName}

@@ -11,38 +11,36 @@ import (
 	"time"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
 
 // importPlace is where a file stands in a repository's history.
 type importPlace struct {
-	lineage.Placement
-	history *lineage.History
-	reading continuity.Reading
+	timeline.Placement
+	history *timeline.History
+	reading timeline.SnapshotReading
 }
 
 // place decides what a file counts for, and gives it a timeline.
-func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.Info,
+func (o *ImportOptions) place(ctx context.Context, f *foreign.File, info dbfile.Info,
 ) (p importPlace, _ error) {
 	c, err := repo.BackupCatalog(ctx, o.Repo)
 	if err != nil {
 		return p, err
 	}
-	if p.history, err = lineage.Read(ctx, o.Repo, c); err != nil {
+	if p.history, err = timeline.ReadHistory(ctx, o.Repo, c); err != nil {
 		return p, err
 	}
 	err = dbfile.Read(f.DB, func(db *dbfile.File) (err error) {
-		if p.reading, err = continuity.ReadFile(ctx, db, continuity.Past{}); err != nil {
+		if p.reading, err = timeline.ReadSnapshot(ctx, db, timeline.Past{}); err != nil {
 			return err
 		}
 		p.Placement, err = p.history.PlaceImport(ctx, db, info)
@@ -60,14 +58,14 @@ func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.
 		case foreign != nil && !o.Adopt:
 			return p, foreign
 		case o.Survivor: // it counts once it is restored
-			id, p.Placement = newest.Timeline.Cluster, lineage.Placement{Rank: lineage.SetAside}
+			id, p.Placement = newest.Timeline.Cluster, timeline.Placement{Rank: timeline.RankSetAside}
 		case foreign != nil:
-			p.Placement = lineage.Placement{Rank: lineage.SetAside, Why: foreign.Error()}
+			p.Placement = timeline.Placement{Rank: timeline.RankSetAside, Why: foreign.Error()}
 		}
 	}
-	if o.Adopt && p.Rank == lineage.SetAside && !p.history.Established() {
+	if o.Adopt && p.Rank == timeline.RankSetAside && !p.history.Established() {
 		chosen, _ := p.history.Default()
-		p.Placement = lineage.Placement{Rank: lineage.Unproven, Doubted: p.history.LastSnapshot(chosen)}
+		p.Placement = timeline.Placement{Rank: timeline.RankUnproven, Doubted: p.history.LastSnapshot(chosen)}
 	}
 	if p.Timeline.Cut == 0 {
 		last, _ := c.NewestOf(id)
@@ -84,14 +82,14 @@ func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.
 // members alone, which must do for a role that cannot write notes.
 func (o *ImportOptions) noteImport(ctx context.Context, p importPlace, id object.SnapshotID, at time.Time,
 ) error {
-	file := lineage.Import{
+	file := timeline.Import{
 		ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts,
 	}
 	err := p.history.NoteImport(ctx, file)
 	if !o.Survivor && p.history.IsUndated(file) {
-		_ = keep.Guesses(ctx, o.Repo.Documents(), id) // this release's prune does not need it
+		_ = retention.KeepGuesses(ctx, o.Repo.Documents(), id) // this release's prune does not need it
 	}
-	if p.Rank != lineage.SetAside { // coordination must not stop a backup
+	if p.Rank != timeline.RankSetAside { // coordination must not stop a backup
 		_ = p.history.NoteReading(ctx, p.Timeline, p.reading)
 		if p.Doubted != nil {
 			_ = p.history.NoteDoubt(ctx, p.Doubted, p.Doubted.Database.Revision, o.Now())
@@ -112,18 +110,18 @@ func (o *ImportOptions) refuseForeign(ctx context.Context, newest repo.Entry, ra
 	m, err := repo.ReadManifest(ctx, o.Repo, newest)
 	if err != nil {
 		err = fmt.Errorf("compare the members with those of the newest backup: %w", err)
-		return fail.Hint(fail.Mark(err, lineage.ErrForeignFile), "if the file is of the same cluster, add --adopt")
+		return fail.Hint(fail.Mark(err, timeline.ErrForeignFile), "if the file is of the same cluster, add --adopt")
 	}
 	if isForeign(m.Source, raft) {
 		err := fmt.Errorf("the file seems to be of another cluster: it has no member of backup %s", m.ID)
-		return fail.Refused(fail.Mark(err, lineage.ErrForeignFile),
+		return fail.Refused(fail.Mark(err, timeline.ErrForeignFile),
 			"check the file and the store; if they belong together, add --adopt")
 	}
 	return nil
 }
 
 // isForeign reports whether both sides name their members, and have none in common.
-func isForeign(s manifest.Source, raft dbfile.Raft) bool {
+func isForeign(s object.Source, raft dbfile.Raft) bool {
 	var known []string
 	for _, m := range s.Members {
 		known = append(known, m.PeerURLs...)

@@ -12,11 +12,10 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
 
@@ -53,7 +52,7 @@ func TestImport(t *testing.T) {
 	if newest, ok := c.Newest(); !ok || newest.ID != m.ID {
 		t.Errorf("the newest backup is %+v, want %s", newest, m.ID)
 	}
-	h, err := lineage.Read(t.Context(), r.repo, c)
+	h, err := timeline.ReadHistory(t.Context(), r.repo, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +82,7 @@ func TestImport(t *testing.T) {
 
 // TestIsForeign: a file needs a member in common with the newest backup, if both name their members.
 func TestIsForeign(t *testing.T) {
-	backup := manifest.Source{MemberID: "00000000000000aa", Members: []manifest.ClusterMember{
+	backup := object.Source{MemberID: "00000000000000aa", Members: []object.ClusterMember{
 		{Name: "m1", PeerURLs: []string{"https://10.0.0.1:2380"}},
 		{Name: "m2", PeerURLs: []string{"https://10.0.0.2:2380"}},
 	}}
@@ -91,14 +90,14 @@ func TestIsForeign(t *testing.T) {
 		return dbfile.Raft{Members: []dbfile.Member{{ID: id, Name: "m1", PeerURLs: urls}}}
 	}
 	for name, c := range map[string]struct {
-		backup manifest.Source
+		backup object.Source
 		file   dbfile.Raft
 		want   bool
 	}{
 		"another cluster with the same names": {backup, of(1, "https://10.9.0.1:2380"), true},
 		"one member is left":                  {backup, of(1, "https://10.0.0.2:2380"), false},
 		"a member with a new address":         {backup, of(0xaa, "https://10.9.0.1:2380"), false},
-		"the backup names no members":         {manifest.Source{}, of(1, "https://10.9.0.1:2380"), false},
+		"the backup names no members":         {object.Source{}, of(1, "https://10.9.0.1:2380"), false},
 		"the file names no members":           {backup, dbfile.Raft{}, false},
 	} {
 		if got := isForeign(c.backup, c.file); got != c.want {
@@ -112,7 +111,7 @@ func TestRefuseForeign(t *testing.T) {
 	r := newRig(t)
 	content, info := snapshotFile(t, 1)
 	m, data := r.sealed(t, content, info, time.Now(), true)
-	m.Source.Members = []manifest.ClusterMember{{Name: "m1", PeerURLs: []string{"https://10.0.0.1:2380"}}}
+	m.Source.Members = []object.ClusterMember{{Name: "m1", PeerURLs: []string{"https://10.0.0.1:2380"}}}
 	r.put(t, m, data)
 	c, err := r.repo.Catalog(t.Context())
 	if err != nil {
@@ -123,7 +122,7 @@ func TestRefuseForeign(t *testing.T) {
 	o := ImportOptions{Repo: r.repo}
 	err = o.refuseForeign(t.Context(), newest, staging)
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--adopt") ||
-		!errors.Is(err, lineage.ErrForeignFile) {
+		!errors.Is(err, timeline.ErrForeignFile) {
 		t.Errorf("got %v", err)
 	}
 }

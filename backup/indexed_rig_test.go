@@ -13,14 +13,13 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
-	"etcd-steward/backup/store/faults"
-	"etcd-steward/internal/backup/logindex"
+	"etcd-steward/integration/changestest"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 )
 
 const (
@@ -43,7 +42,7 @@ type indexedLog struct {
 }
 
 type builtBy struct {
-	*logindex.Built
+	*changelog.BuiltIndex
 	host *repo.Repo
 }
 
@@ -59,7 +58,7 @@ func newIndexedLog(t *testing.T, seed uint64, timelines uint32, mishaps int) *in
 	}
 	a, b := repotest.NewHost(t, "a"), repotest.NewHost(t, "b")
 	l.hosts = [2]*repo.Repo{l.open(t).Trusting(a.Policy(b)), l.open(t).Trusting(b.Policy(a))}
-	counting := faults.Wrap(l.st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+	counting := storetest.WithHooks(l.st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 		if op == "get" && strings.Contains(key, ".chg.") {
 			l.downloads.Add(1)
 		}
@@ -82,7 +81,7 @@ func (l *indexedLog) record(line object.Timeline, mishaps int) {
 	for i := range indexedKeys {
 		live[i] = revision.KeyValue{Key: indexedKey(i), CreateRevision: int64(i + 2), Version: 1}
 	}
-	var builder logindex.Builder
+	var builder changelog.IndexBuilder
 	var previous []revision.Record
 	for i := range indexedSegments {
 		var events []revision.Record
@@ -98,7 +97,7 @@ func (l *indexedLog) record(line object.Timeline, mishaps int) {
 			case 1: // etcd loses a key, as on a disk that was rolled back
 				delete(live, 0)
 			case 2: // another history has the same revisions
-				l.store(line, l.change(map[int]revision.KeyValue{}, at), &logindex.Builder{}, 1-host)
+				l.store(line, l.change(map[int]revision.KeyValue{}, at), &changelog.IndexBuilder{}, 1-host)
 			default:
 				l.keep(builder.Close(), host)
 				events, host = append(previous, events...), 1-host
@@ -134,30 +133,30 @@ func (l *indexedLog) change(live map[int]revision.KeyValue, at object.Revision) 
 }
 
 // store stores a segment with time marks at random places, and possibly none.
-func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *logindex.Builder, host int) {
-	h := changes.Header{
+func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *changelog.IndexBuilder, host int) {
+	h := changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, Host: "h", Steward: "test", EtcdVersion: "3.7.3", Created: l.now,
 		First: events[0].Revision, Last: events[len(events)-1].Revision, Events: int64(len(events)),
 	}
 	var data bytes.Buffer
-	w := must(changes.NewSealWriter(&data, []age.Recipient{l.id.Recipient()}))
-	enc := must(changes.NewEncoder(w, h))
+	w := must(changelog.NewSealWriter(&data, []age.Recipient{l.id.Recipient()}))
+	enc := must(changelog.NewEncoder(w, h))
 	b.Begin(line)
 	var err error
-	add := func(r changes.Record) {
+	add := func(r changelog.Record) {
 		b.Add(&r)
 		err = errors.Join(err, enc.Add(&r))
 	}
 	mark := func(r object.Revision) {
 		if l.now = l.now.Add(time.Second); l.random.IntN(2) == 0 {
-			add(changes.Record{Kind: changes.KindTime, Time: changes.TimeMark{Revision: r, Time: l.now}})
+			add(changelog.Record{Kind: changelog.KindTime, Time: changelog.TimeMark{Revision: r, Time: l.now}})
 		}
 	}
 	for _, ev := range events {
 		if ev.Sub == 0 {
 			mark(ev.Revision - 1)
 		}
-		add(changes.Record{Kind: changes.KindEvent, Event: ev})
+		add(changelog.Record{Kind: changelog.KindEvent, Event: ev})
 	}
 	mark(h.Last)
 	err = errors.Join(err, enc.Close(), w.Close())
@@ -173,7 +172,7 @@ func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *lo
 	l.keep(b.End(s, source.SHA256), host)
 }
 
-func (l *indexedLog) keep(x *logindex.Built, host int) {
+func (l *indexedLog) keep(x *changelog.BuiltIndex, host int) {
 	if x != nil {
 		l.indexes = append(l.indexes, builtBy{x, l.hosts[host]})
 	}
@@ -188,5 +187,5 @@ func (l *indexedLog) storeIndexes(all ...builtBy) {
 }
 
 func (l *indexedLog) storedIndexes() []object.Segment {
-	return must(logindex.List(l.t.Context(), l.repo, object.Timeline{Cluster: testCluster, Cut: 1}))
+	return must(changelog.ListIndexes(l.t.Context(), l.repo, object.Timeline{Cluster: testCluster, Cut: 1}))
 }

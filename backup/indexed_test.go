@@ -14,24 +14,23 @@ import (
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/logindex"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
 // answers asks the same random questions each time, and counts the segments that they read.
 func (l *indexedLog) answers(questions int) (all []string, downloads int64) {
-	ctx, random := logindex.Allow(l.t.Context()), rand.New(rand.NewPCG(1, 1))
+	ctx, random := changelog.AllowIndexes(l.t.Context()), rand.New(rand.NewPCG(1, 1))
 	o := ViewOptions{Repo: l.repo, Identities: []age.Identity{l.id}, Scratch: l.t.TempDir()}
 	where := point.Options{Identities: o.Identities, Catalog: must(l.repo.FoldedCatalog(ctx))}
 	note := func(v any, err error) {
@@ -45,7 +44,7 @@ func (l *indexedLog) answers(questions int) (all []string, downloads int64) {
 		until := point.Point{Timeline: line, Revision: l.last[line] - object.Revision(random.IntN(100))}
 		since := point.Point{Revision: object.Revision(random.IntN(2) * (50 + random.IntN(30)))}
 		key := random.IntN(30) >> (i % 3 * 2)
-		of := keys.Range{Key: indexedKey(key), End: indexedKey(key + 1 + 3*random.IntN(2))}
+		of := query.Range{Key: indexedKey(key), End: indexedKey(key + 1 + 3*random.IntN(2))}
 		span, err := point.LocateSpan(ctx, l.repo, since, until, where)
 		if note(of, err); err != nil {
 			continue
@@ -106,13 +105,13 @@ func (l *indexedLog) flipBit(x object.Segment) {
 
 // falseIndex names the stored segments, and says that they change only one other key.
 func (l *indexedLog) falseIndex(by *repo.Repo, change func(*object.Segment, *[32]byte)) builtBy {
-	var b logindex.Builder
+	var b changelog.IndexBuilder
 	for _, s := range must(l.repo.Catalog(l.t.Context())).Segments {
 		b.Begin(s.Timeline)
 		for r := s.First; r <= s.Last; r++ {
 			kv := revision.KeyValue{Key: fmt.Append(nil, "other", r), CreateRevision: int64(r), Version: 1}
 			event := revision.Record{Revision: r, Value: changestest.Marshal(kv)}
-			b.Add(&changes.Record{Kind: changes.KindEvent, Event: event})
+			b.Add(&changelog.Record{Kind: changelog.KindEvent, Event: event})
 		}
 		sum := [32]byte(must(base64.RawURLEncoding.DecodeString(s.Proof))[8:])
 		change(&s, &sum)
@@ -165,7 +164,7 @@ func TestIndexesInJobs(t *testing.T) {
 	o := point.Options{Identities: []age.Identity{l.id}}
 	at := must(point.Locate(t.Context(), l.repo, point.Point{}, o))
 	l.downloads.Store(0)
-	must(at.Materialise(logindex.Allow(t.Context()), point.MaterialiseOptions{Path: t.TempDir() + "/db"}))
+	must(at.Materialise(changelog.AllowIndexes(t.Context()), point.MaterialiseOptions{Path: t.TempDir() + "/db"}))
 	if n := l.downloads.Load(); n < indexedSegments {
 		t.Errorf("a restore has read %d of %d segments", n, indexedSegments)
 	}

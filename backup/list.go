@@ -5,12 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/verify"
 )
 
@@ -36,7 +35,7 @@ type Listing struct {
 	// AnyMoment is what the change log adds.
 	AnyMoment *AnyMoment `json:"any_moment"`
 	// Drills are the reports of rehearsed restores, newest first.
-	Drills []marks.Drill `json:"drills,omitempty"`
+	Drills []coord.Drill `json:"drills,omitempty"`
 	// Older counts the backups that are not shown.
 	Older int `json:"older"`
 	// OlderIDs are their IDs.
@@ -96,7 +95,7 @@ func List(ctx context.Context, o ListOptions) (l *Listing, err error) {
 	if l.AnyMoment, err = o.anyMoment(ctx, c, snaps, time.Now()); err != nil {
 		return nil, err
 	}
-	if l.Drills, err = o.Repo.Marks().Drills(ctx); sealed.ExceptRefusal(err) != nil {
+	if l.Drills, err = o.Repo.Marks().Drills(ctx); object.ExceptRefusal(err) != nil {
 		return nil, err
 	}
 	slices.Reverse(l.Backups)
@@ -126,13 +125,13 @@ func (l *Listing) leaveOutForged(r *repo.Repo, c *repo.Catalog) *repo.Catalog {
 }
 
 // usable returns the snapshots that the change log can continue. The rows are in the order of shown.
-func usable(r *repo.Repo, older, shown []repo.Entry, rows []verify.Backup) (snaps []cover.Snapshot) {
+func usable(r *repo.Repo, older, shown []repo.Entry, rows []verify.Backup) (snaps []changelog.Snapshot) {
 	for _, e := range older {
-		snaps = append(snaps, cover.Snapshot{Entry: e, Compact: cover.Unknown})
+		snaps = append(snaps, changelog.Snapshot{Entry: e, Compact: changelog.UnknownCompact})
 	}
 	for i, e := range shown {
-		if rows[i].Compact != cover.Unknown && rows[i].Good() && r.Trust().Decides(rows[i].Signed) {
-			snaps = append(snaps, cover.Snapshot{Entry: e, Compact: rows[i].Compact})
+		if rows[i].Compact != changelog.UnknownCompact && rows[i].Good() && r.Trust().Decides(rows[i].Signed) {
+			snaps = append(snaps, changelog.Snapshot{Entry: e, Compact: rows[i].Compact})
 		}
 	}
 	return snaps

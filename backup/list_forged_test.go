@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 )
@@ -20,7 +20,7 @@ func TestListForged(t *testing.T) {
 	content, info := snapshotFile(t, 3)
 	now := time.Now()
 	m := r.add(t, content, info, now.Add(-time.Hour), false)
-	mark := marks.Recorded{Timeline: m.Timeline, Highest: info.Revision, Through: info.Revision}
+	mark := coord.Recorded{Timeline: m.Timeline, Highest: info.Revision, Through: info.Revision}
 	mark.Time = now.Add(-time.Minute)
 	if err := r.repo.Marks().PutRecorded(t.Context(), mark); err != nil {
 		t.Fatal(err)

@@ -6,13 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 )
@@ -33,26 +31,26 @@ type AnyMoment struct {
 
 // MomentWindow is a window with its times, as known from names.
 type MomentWindow struct {
-	cover.Window
+	changelog.Window
 	// FromTime is when its first snapshot was taken, whose own history reaches further back. Until is the
 	// last time at which To is known to have been the newest revision.
 	FromTime time.Time `json:"from_time,omitzero"`
 	Until    time.Time `json:"until,omitzero"`
 	// Verified are the results of verifications, and Reach how far each level goes from the window's first
 	// segment on.
-	Verified []marks.VerifiedRange `json:"verified,omitempty"`
+	Verified []coord.VerifiedRange `json:"verified,omitempty"`
 	Reach    []verify.Reach        `json:"verified_reach,omitempty"`
 }
 
 // MomentGap is a gap with the reason that a recorder reported.
 type MomentGap struct {
-	cover.Gap
+	changelog.Gap
 	Reason string    `json:"reason,omitempty"`
 	Noted  time.Time `json:"noted,omitzero"`
 }
 
 // anyMoment returns what can be restored from the snapshots and the segments.
-func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cover.Snapshot,
+func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []changelog.Snapshot,
 	now time.Time,
 ) (*AnyMoment, error) {
 	r := o.Repo
@@ -64,18 +62,18 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cov
 	if err != nil {
 		return nil, err
 	}
-	ws := cover.Windows(snaps, c.Segments)
+	ws := changelog.Windows(snaps, c.Segments)
 	// A fold can begin with orphans, and end in a window.
 	segs, err := repo.TryUnfold(ctx, r, c.Segments, func(s object.Segment) bool {
-		return cover.BeginsWindow(ws, s) && (s.Fold.Summarized == 0 || !o.Approximate)
+		return changelog.BeginsWindow(ws, s) && (s.Fold.Summarized == 0 || !o.Approximate)
 	})
 	if err != nil {
 		return nil, err
 	}
-	ws = cover.Windows(snaps, segs)
+	ws = changelog.Windows(snaps, segs)
 	a := &AnyMoment{
 		Windows: []MomentWindow{}, Gaps: []MomentGap{}, Recorded: recordedThrough(recorded, c, restored, now),
-		Orphans: fold.Count(cover.Orphans(snaps, segs)...), Segments: fold.Count(segs...),
+		Orphans: repo.CountSegments(changelog.Orphans(snaps, segs)...), Segments: repo.CountSegments(segs...),
 	}
 	until, begins := lastSeen(ws, snaps, segs, recorded), logBegins(segs)
 	for _, w := range ws {
@@ -85,7 +83,7 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cov
 		}
 		a.Windows = append(a.Windows, out)
 	}
-	for _, g := range cover.Gaps(ws) {
+	for _, g := range changelog.Gaps(ws) {
 		if gap, ok := explainGap(g, begins, recorded, segs); ok {
 			a.Gaps = append(a.Gaps, gap)
 		}
@@ -93,7 +91,7 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cov
 	for _, rec := range a.Recorded {
 		// after a gap, nothing can be restored before the next snapshot
 		if w, ok := point.LastWindow(ws, rec.Timeline); ok && w.To < rec.Through {
-			gap, _ := explainGap(cover.Gap{Timeline: rec.Timeline, From: w.To + 1, To: rec.Through}, begins,
+			gap, _ := explainGap(changelog.Gap{Timeline: rec.Timeline, From: w.To + 1, To: rec.Through}, begins,
 				recorded, segs)
 			a.Gaps = append(a.Gaps, gap)
 		}
@@ -124,8 +122,8 @@ type moment struct {
 }
 
 // lastSeen returns the last time at which the end of each window is known to have been the newest revision.
-func lastSeen(ws []cover.Window, snaps []cover.Snapshot, segs []object.Segment,
-	recorded []marks.Recorded,
+func lastSeen(ws []changelog.Window, snaps []changelog.Snapshot, segs []object.Segment,
+	recorded []coord.Recorded,
 ) map[moment]time.Time {
 	seen := map[moment]time.Time{}
 	for _, w := range ws {
@@ -161,8 +159,8 @@ func logBegins(segs []object.Segment) map[object.Timeline]object.Revision {
 
 // explainGap adds the reported reason to a gap. Revisions before the first segment of a timeline are no gap:
 // there was no change log yet.
-func explainGap(g cover.Gap, begins map[object.Timeline]object.Revision,
-	recorded []marks.Recorded, segs []object.Segment,
+func explainGap(g changelog.Gap, begins map[object.Timeline]object.Revision,
+	recorded []coord.Recorded, segs []object.Segment,
 ) (MomentGap, bool) {
 	isLogged := func(rev object.Revision) bool {
 		return slices.ContainsFunc(segs, func(s object.Segment) bool {
@@ -190,7 +188,7 @@ func explainGap(g cover.Gap, begins map[object.Timeline]object.Revision,
 func (a *AnyMoment) addVerified(ctx context.Context, r *repo.Repo, c *repo.Catalog) error {
 	for _, t := range c.VerifiedChanges {
 		marks, err := r.Marks().VerifiedRanges(ctx, t)
-		if store.KindOf(err) == store.Denied || sealed.IsRefusal(err) {
+		if store.KindOf(err) == store.Denied || object.IsRefusal(err) {
 			continue
 		}
 		if err != nil {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
 )
 
 // RecordedThrough is the progress of a timeline's change log: at Time, everything up to Through, the newest
@@ -24,12 +24,12 @@ type RecordedThrough struct {
 	Ended string `json:"ended,omitempty"`
 	Host  string `json:"host"`
 	// NotRecorded are the last revisions that the log lacks, with the reasons. A full snapshot may hold them.
-	NotRecorded []marks.RecordedGap `json:"not_recorded,omitempty"`
+	NotRecorded []coord.RecordedGap `json:"not_recorded,omitempty"`
 }
 
 // recordedThrough combines the recorders' marks, which may be a minute old, with the segments. It omits logs
 // without any stored change.
-func recordedThrough(recorded []marks.Recorded, c *repo.Catalog, restored []repo.Successor,
+func recordedThrough(recorded []coord.Recorded, c *repo.Catalog, restored []repo.Successor,
 	now time.Time,
 ) []RecordedThrough {
 	last := map[object.Timeline]object.Segment{}
@@ -64,7 +64,7 @@ func recordedThrough(recorded []marks.Recorded, c *repo.Catalog, restored []repo
 }
 
 // lastTraces returns for each timeline when the last object was stored.
-func lastTraces(recorded []marks.Recorded, c *repo.Catalog) map[object.Timeline]time.Time {
+func lastTraces(recorded []coord.Recorded, c *repo.Catalog) map[object.Timeline]time.Time {
 	seen := map[object.Timeline]time.Time{}
 	add := func(t object.Timeline, at time.Time) {
 		if at.After(seen[t]) {
@@ -119,7 +119,7 @@ func endedBy(r RecordedThrough, c *repo.Catalog, seen map[object.Timeline]time.T
 // isBumpedPast reports whether a recorded timeline has revisions that only a restore puts above highest.
 func isBumpedPast(c *repo.Catalog, t object.Timeline, highest object.Revision) bool {
 	return slices.Contains(c.Recorded, t) && slices.ContainsFunc(c.Backups(), func(e repo.Entry) bool {
-		return e.Timeline == t && memberdata.Replaces(int64(e.Revision), int64(highest))
+		return e.Timeline == t && probe.DataReplaces(int64(e.Revision), int64(highest))
 	})
 }
 

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -18,48 +18,48 @@ func TestRecordedThrough(t *testing.T) {
 	line := func(cluster object.ClusterID, cut uint32) object.Timeline {
 		return object.Timeline{Cluster: cluster, Cut: cut}
 	}
-	mark := func(l object.Timeline, minutes int) marks.Recorded {
-		return marks.Recorded{Timeline: l, Through: 15, Highest: 16, Time: at(minutes)}
+	mark := func(l object.Timeline, minutes int) coord.Recorded {
+		return coord.Recorded{Timeline: l, Through: 15, Highest: 16, Time: at(minutes)}
 	}
 	segment := object.Segment{Timeline: line(1, 1), First: 16, Last: 25, ID: object.NewSnapshotID(at(-1))}
 	restored := []repo.Successor{{ClusterID: 2, From: "x", Restored: at(-60)}}
 	for name, c := range map[string]struct {
-		marked   []marks.Recorded
+		marked   []coord.Recorded
 		segments []object.Segment
 		through  object.Revision
 		time     time.Time
 		ended    string
 	}{
 		"the mark is behind": {
-			[]marks.Recorded{mark(line(1, 1), -2)},
+			[]coord.Recorded{mark(line(1, 1), -2)},
 			[]object.Segment{segment},
 			25, at(-1),
 			"",
 		},
 		"the first mark": {
-			[]marks.Recorded{{Timeline: line(1, 1)}},
+			[]coord.Recorded{{Timeline: line(1, 1)}},
 			[]object.Segment{segment},
 			25,
 			at(-1), "",
 		},
-		"nobody records": {[]marks.Recorded{mark(line(1, 1), -90)}, nil, 15, at(-90), ""},
+		"nobody records": {[]coord.Recorded{mark(line(1, 1), -90)}, nil, 15, at(-90), ""},
 		"restored": {
-			[]marks.Recorded{mark(line(1, 1), -90), mark(line(2, 1), -30)},
+			[]coord.Recorded{mark(line(1, 1), -90), mark(line(2, 1), -30)},
 			nil, 15,
 			at(-90), "restored as timeline 0000000000000002-1",
 		},
 		"restored, not used yet": {
-			[]marks.Recorded{mark(line(1, 1), -1), mark(line(2, 1), -30)},
+			[]coord.Recorded{mark(line(1, 1), -1), mark(line(2, 1), -30)},
 			nil, 15,
 			at(-1), "",
 		},
 		"cut": {
-			[]marks.Recorded{mark(line(1, 1), -90), mark(line(1, 2), -30)},
+			[]coord.Recorded{mark(line(1, 1), -90), mark(line(1, 2), -30)},
 			nil, 15,
 			at(-90), "continued as timeline 0000000000000001-2",
 		},
 		"the restored cluster": {
-			[]marks.Recorded{mark(line(2, 1), -90), mark(line(1, 1), -30)},
+			[]coord.Recorded{mark(line(2, 1), -90), mark(line(1, 1), -30)},
 			nil, 15,
 			at(-90), "",
 		},
@@ -70,7 +70,7 @@ func TestRecordedThrough(t *testing.T) {
 			t.Errorf("%s: %+v, want revision %d at %v, ended %q", name, got, c.through, c.time, c.ended)
 		}
 	}
-	if got := recordedThrough([]marks.Recorded{{Timeline: line(1, 1)}}, &repo.Catalog{}, nil,
+	if got := recordedThrough([]coord.Recorded{{Timeline: line(1, 1)}}, &repo.Catalog{}, nil,
 		now); len(got) > 0 {
 		t.Errorf("a log without stored changes: %+v", got)
 	}
@@ -80,7 +80,7 @@ func TestRecordedThrough(t *testing.T) {
 func TestSeveralRestores(t *testing.T) {
 	at := func(hour int) time.Time { return time.Date(2026, 12, 1, hour, 0, 0, 0, time.UTC) }
 	line := func(id object.ClusterID) object.Timeline { return object.Timeline{Cluster: id, Cut: 1} }
-	marked := []marks.Recorded{
+	marked := []coord.Recorded{
 		{Timeline: line(1), Time: at(7)},
 		{Timeline: line(3), Time: at(3)},
 		{Timeline: line(7), Time: at(1)},
@@ -92,7 +92,7 @@ func TestSeveralRestores(t *testing.T) {
 		{ClusterID: 9, Timeline: line(3), Restored: at(4)},
 	}, at(8))}
 	for _, m := range marked {
-		a.Windows = append(a.Windows, MomentWindow{Window: cover.Window{Timeline: m.Timeline}, Until: m.Time})
+		a.Windows = append(a.Windows, MomentWindow{Window: changelog.Window{Timeline: m.Timeline}, Until: m.Time})
 	}
 	a.sortByTime()
 	for i, want := range []RecordedThrough{
@@ -109,8 +109,8 @@ func TestSeveralRestores(t *testing.T) {
 }
 
 func TestPrunedRevisionsGetNoReason(t *testing.T) {
-	recorded := []marks.Recorded{{Gaps: []marks.RecordedGap{{From: 65, To: 96, Reason: "compacted"}}}}
-	got, _ := explainGap(cover.Gap{From: 57, To: 447}, nil, recorded, nil)
+	recorded := []coord.Recorded{{Gaps: []coord.RecordedGap{{From: 65, To: 96, Reason: "compacted"}}}}
+	got, _ := explainGap(changelog.Gap{From: 57, To: 447}, nil, recorded, nil)
 	if got.Reason != "65 to 96: compacted; the others are no longer stored" {
 		t.Errorf("the reason is %q", got.Reason)
 	}

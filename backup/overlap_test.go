@@ -12,11 +12,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
@@ -89,7 +89,7 @@ func (r *rig) everyWay(t *testing.T, rev object.Revision) map[string]struct {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, e := range v.Get(t.Context(), l, keys.Prefix("")) {
+	for _, e := range v.Get(t.Context(), l, query.Prefix("")) {
 		err = errors.Join(err, e)
 	}
 	say("get", notes, errors.Join(err, v.Close()))
@@ -99,7 +99,7 @@ func (r *rig) everyWay(t *testing.T, rev object.Revision) map[string]struct {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, e := range History(t.Context(), s, keys.Prefix(""), o) {
+	for _, e := range History(t.Context(), s, query.Prefix(""), o) {
 		err = errors.Join(err, e)
 	}
 	say("history", notes, err)
@@ -153,7 +153,7 @@ func TestNoDuplicateLeft(t *testing.T) {
 	wantAll := func(hint string) {
 		t.Helper()
 		for way, got := range r.everyWay(t, base+5) {
-			if !errors.Is(got.err, changes.ErrDamaged) || fail.ExitCode(got.err) != fail.Wanting ||
+			if !errors.Is(got.err, changelog.ErrDamaged) || fail.ExitCode(got.err) != fail.Wanting ||
 				hint != "" && way == "materialise" && !strings.Contains(fail.HintOf(got.err), hint) {
 				t.Errorf("%s: exit code %d, %v, hint %q", way, fail.ExitCode(got.err), got.err,
 					fail.HintOf(got.err))
@@ -294,11 +294,11 @@ func TestProofTellsWhich(t *testing.T) {
 	plain.remove(t, right)
 	wrong := r.segment(t, overlapLine, overlapLine, base+1, base+5, "w", base+5)
 	r.age(t, wrong.Key, time.Hour)
-	proof := changes.Proof{
+	proof := changelog.Proof{
 		Revision: base + 5, CompactRevision: info.CompactRevision, Hash: hash,
 		MemberID: 0xaa, Time: time.Now(),
 	}
-	right = plain.put(t, h, events, []changes.Proof{proof})
+	right = plain.put(t, h, events, []changelog.Proof{proof})
 	if got := valueOf(t, r, point.Point{Revision: base + 5}, base+5); got != "v" {
 		t.Errorf("revision %d has %q, want the value that leads to the hash", base+5, got)
 	}

@@ -19,11 +19,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
@@ -151,12 +150,12 @@ func (r *rig) segment(t *testing.T, in, says object.Timeline, first, last object
 ) object.Segment {
 	t.Helper()
 	var content, obj bytes.Buffer
-	h := changes.Header{
+	h := changelog.Header{
 		ClusterID: says.Cluster, Timeline: says, First: first, Last: last,
 		Events: int64(last-first) + 1, EtcdVersion: "3.6.16", Host: "h", Steward: "test",
 		Created: time.Now().UTC(),
 	}
-	enc, err := changes.NewEncoder(&content, h)
+	enc, err := changelog.NewEncoder(&content, h)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,20 +168,20 @@ func (r *rig) segment(t *testing.T, in, says object.Timeline, first, last object
 		if err != nil {
 			t.Fatal(err)
 		}
-		mark := changes.TimeMark{Revision: rev, Time: time.Now()}
+		mark := changelog.TimeMark{Revision: rev, Time: time.Now()}
 		if err := errors.Join(
-			enc.Add(&changes.Record{
-				Kind:  changes.KindEvent,
+			enc.Add(&changelog.Record{
+				Kind:  changelog.KindEvent,
 				Event: revision.Record{Revision: rev, Value: b},
 			}),
-			enc.Add(&changes.Record{Kind: changes.KindTime, Time: mark})); err != nil {
+			enc.Add(&changelog.Record{Kind: changelog.KindTime, Time: mark})); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := enc.Close(); err != nil {
 		t.Fatal(err)
 	}
-	w, err := changes.NewSealWriter(&obj, []age.Recipient{r.id.Recipient()})
+	w, err := changelog.NewSealWriter(&obj, []age.Recipient{r.id.Recipient()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,13 +214,13 @@ func TestSegmentLies(t *testing.T) {
 	}{
 		"another cluster": {func(t *testing.T, r *rig) {
 			r.segment(t, line, object.Timeline{Cluster: 0xdead, Cut: 1}, base+1, base+5, "v", base+5)
-		}, changes.ErrDamaged},
+		}, changelog.ErrDamaged},
 		"another timeline": {func(t *testing.T, r *rig) {
 			r.segment(t, line, object.Timeline{Cluster: testCluster, Cut: 2}, base+1, base+5, "v", base+5)
-		}, changes.ErrDamaged},
+		}, changelog.ErrDamaged},
 		"its name says more": {func(t *testing.T, r *rig) {
 			r.segment(t, line, line, base+1, base+4, "v", base+5)
-		}, changes.ErrDamaged},
+		}, changelog.ErrDamaged},
 		"other content": {func(t *testing.T, r *rig) {
 			r.segment(t, line, line, base+1, base+3, "v", base+3)
 			r.segment(t, line, line, base+3, base+5, "w", base+5)
@@ -236,7 +235,7 @@ func TestSegmentLies(t *testing.T) {
 			if err := errors.Join(os.Chmod(path, 0o600), os.WriteFile(path, b, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-		}, changes.ErrDamaged},
+		}, changelog.ErrDamaged},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
@@ -265,7 +264,7 @@ func TestSegmentLies(t *testing.T) {
 			}
 			if _, err := point.Locate(t.Context(), r.repo,
 				point.Point{Time: time.Now().Add(-30 * time.Second)},
-				point.Options{Identities: ids}); errors.Is(c.want, changes.ErrDamaged) &&
+				point.Options{Identities: ids}); errors.Is(c.want, changelog.ErrDamaged) &&
 				fail.ExitCode(err) != fail.Wanting {
 				t.Errorf("its times: exit code %d, %v", fail.ExitCode(err), err)
 			}
@@ -279,7 +278,7 @@ func TestAmbiguousPoint(t *testing.T) {
 	r := newRig(t)
 	content, info := snapshotFile(t, 20)
 	now := time.Now()
-	on := map[object.Timeline][]*manifest.Manifest{}
+	on := map[object.Timeline][]*object.Manifest{}
 	for cut := range uint32(2) {
 		for _, ago := range []time.Duration{4 * time.Hour, time.Hour} {
 			m, obj := r.sealed(t, content, info, now.Add(-ago-time.Duration(cut)*time.Minute), false)

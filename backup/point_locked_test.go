@@ -10,9 +10,8 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 )
@@ -37,7 +36,7 @@ func newIdentity(t *testing.T) *age.X25519Identity {
 	return id
 }
 
-func (w *recorded) snapshotFor(t *testing.T, id *age.X25519Identity) *manifest.Manifest {
+func (w *recorded) snapshotFor(t *testing.T, id *age.X25519Identity) *object.Manifest {
 	t.Helper()
 	other := *w
 	other.id = id

@@ -10,18 +10,17 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/changestest"
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -68,7 +67,7 @@ func newRecordedOn(t *testing.T, version string) *recorded {
 func (w *recorded) record(t *testing.T) {
 	t.Helper()
 	var err error
-	w.rec, err = recordtest.Start(record.Options{
+	w.rec, err = recordtest.Start(recorder.Options{
 		Repo: w.repo, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: w.etcd.Endpoints()}},
 		Recipients: []age.Recipient{w.id.Recipient()},
 		SpoolDir:   filepath.Join(t.TempDir(), "spool"),
@@ -87,7 +86,7 @@ func (w *recorded) through(t *testing.T, rev object.Revision) {
 	}
 }
 
-func (w *recorded) snapshot(t *testing.T) *manifest.Manifest {
+func (w *recorded) snapshot(t *testing.T) *object.Manifest {
 	t.Helper()
 	m, err := Create(t.Context(), CreateOptions{
 		Repo: w.repo, Host: "h",
@@ -183,7 +182,7 @@ func TestPoints(t *testing.T) {
 	} {
 		w.wantExact(t, w.locate(t, point.Point{Revision: rev}), rev)
 	}
-	for _, m := range []*manifest.Manifest{first, second} {
+	for _, m := range []*object.Manifest{first, second} {
 		alone := w.locate(t, point.Point{ID: m.ID})
 		if alone.Rebuilt() || alone.At.IsZero() {
 			t.Errorf("%s: want the snapshot alone, with its time", alone.Resolved())

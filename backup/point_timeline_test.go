@@ -8,10 +8,10 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 )
@@ -102,7 +102,7 @@ func TestLedgerOfCurrentTimeline(t *testing.T) {
 	h := newTwoHistories(t, 0)
 	far := h.segment(t, h.was, h.was, h.base+11, h.base+40, "old", h.base+40)
 	ids := []age.Identity{h.id}
-	if err := h.repo.Marks().PutRecorded(t.Context(), marks.Recorded{
+	if err := h.repo.Marks().PutRecorded(t.Context(), coord.Recorded{
 		Timeline: h.is, Highest: h.base + 20,
 		Host: "h",
 	}); err != nil {

@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -63,8 +62,8 @@ type PruneResult struct {
 	// Segments describe the change log, in order of timelines and revisions.
 	Segments []SegmentsFate `json:"segments,omitempty"`
 	// Kits are the versions of node kits that no kept backup needs. KitsRemoved counts the removed ones.
-	Kits        []prune.KitRemoval `json:"kits,omitempty"`
-	KitsRemoved int                `json:"kits_removed,omitempty"`
+	Kits        []retention.KitRemoval `json:"kits,omitempty"`
+	KitsRemoved int                    `json:"kits_removed,omitempty"`
 	// Refused is the reason why a real run would refuse this; set only in a dry run.
 	Refused string `json:"refused,omitempty"`
 	// Resumed are interrupted earlier plans, which were completed first.
@@ -73,9 +72,9 @@ type PruneResult struct {
 	Plans []string `json:"plans,omitempty"`
 	// Removed counts the removed backups and uploads, Freed their bytes. Left are those that stayed contrary
 	// to the plan, with the reason.
-	Removed int             `json:"removed"`
-	Freed   int64           `json:"freed_bytes"`
-	Left    []prune.Removed `json:"left,omitempty"`
+	Removed int                 `json:"removed"`
+	Freed   int64               `json:"freed_bytes"`
+	Left    []retention.Removed `json:"left,omitempty"`
 	// SegmentsRemoved counts the removed segments, SegmentsLocked those that are locked, until
 	// SegmentsLockedUntil at most.
 	SegmentsRemoved     int       `json:"segments_removed"`
@@ -120,28 +119,28 @@ func Prune(ctx context.Context, o PruneOptions) (*PruneResult, error) {
 		if err != nil {
 			return nil, err
 		}
-		open, err := prune.PlansOf(o.Repo).Unfinished(ctx)
+		open, err := retention.PrunePlansOf(o.Repo).Unfinished(ctx)
 		for _, p := range open {
 			res.Resumed = append(res.Resumed, p.ID)
 		}
 		return res, err
 	}
-	l, outcome, err := lease.Take(ctx, o.Repo.Store(), pruneLease,
-		lease.Claim{Holder: o.Host, Tick: o.Now(), TTL: pruneTTL})
+	l, outcome, err := coord.TakeLease(ctx, o.Repo.Store(), pruneLease,
+		coord.LeaseClaim{Holder: o.Host, Tick: o.Now(), TTL: pruneTTL})
 	if errors.Is(err, store.NoSpace) || errors.Is(err, store.Denied) {
 		return o.runFull(ctx, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("prune: %w", err)
 	}
-	if outcome != lease.Mine {
+	if outcome != coord.LeaseMine {
 		return nil, otherPruneError(l.Status())
 	}
 	o.leased = true
 	held, stop := l.Hold(ctx)
 	res, err := o.run(held)
 	stop()
-	if cause := context.Cause(held); err != nil && errors.Is(cause, lease.ErrLost) {
+	if cause := context.Cause(held); err != nil && errors.Is(cause, coord.ErrLeaseLost) {
 		err = fmt.Errorf("prune stopped: %w", cause)
 	}
 	cleanup, cancel := detached(ctx)
@@ -163,10 +162,10 @@ func (o *PruneOptions) run(ctx context.Context) (*PruneResult, error) {
 		return nil, err
 	}
 	res.Resumed = resumed
-	var remove []prune.Removal
+	var remove []retention.Removal
 	for _, f := range res.Remove {
 		if !f.LockedUntil.After(o.Now()) {
-			remove = append(remove, prune.RemovalOf(f.entry, f.Why[0]))
+			remove = append(remove, retention.RemovalOf(f.entry, f.Why[0]))
 		}
 	}
 	if len(remove)+res.segmentsToGo().objects()+len(res.Kits) == 0 {
@@ -182,14 +181,14 @@ func (o *PruneOptions) run(ctx context.Context) (*PruneResult, error) {
 
 // resumePlans completes interrupted prunes.
 func (o *PruneOptions) resumePlans(ctx context.Context) ([]string, error) {
-	open, err := prune.PlansOf(o.Repo).Unfinished(ctx)
+	open, err := retention.PrunePlansOf(o.Repo).Unfinished(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var ids []string
 	for _, p := range open {
-		if _, err := prune.PlansOf(o.Repo).Execute(ctx, p,
-			prune.ExecuteOptions{Now: o.Now(), BegunOnly: true}); err != nil {
+		if _, err := retention.PrunePlansOf(o.Repo).Execute(ctx, p,
+			retention.ExecuteOptions{Now: o.Now(), BegunOnly: true}); err != nil {
 			return ids, err
 		}
 		ids = append(ids, p.ID)
@@ -198,14 +197,14 @@ func (o *PruneOptions) resumePlans(ctx context.Context) ([]string, error) {
 }
 
 // executeAll stores and executes one plan of bounded size after the other, until nothing is left to remove.
-func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove []prune.Removal) error {
-	var keep []prune.Kept
+func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove []retention.Removal) error {
+	var keep []retention.KeptBackup
 	for _, f := range res.Keep {
-		keep = append(keep, prune.Kept{
+		keep = append(keep, retention.KeptBackup{
 			ID: f.ID, Timeline: f.entry.Timeline, Revision: f.Revision, Why: f.Why,
 		})
 	}
-	plans := prune.PlansOf(o.Repo)
+	plans := retention.PrunePlansOf(o.Repo)
 	segs, kits := res.segmentsToGo(), res.Kits
 	locked := segs.leaveLocked(ctx, o.Repo, o.Now())
 	res.SegmentsLocked, res.SegmentsLockedUntil = locked.Locked, locked.LockedUntil
@@ -230,8 +229,8 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		if err != nil && !full {
 			return err
 		}
-		out, err := plans.Execute(ctx, p, prune.ExecuteOptions{
-			Now: o.Now(), Unstored: full, Report: func(prune.Removed) { count() }, ReportSegment: count,
+		out, err := plans.Execute(ctx, p, retention.ExecuteOptions{
+			Now: o.Now(), Unstored: full, Report: func(retention.Removed) { count() }, ReportSegment: count,
 		})
 		res.Full = res.Full || full
 		res.addPruned(p.ID, out)
@@ -246,7 +245,7 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 }
 
 // addPruned adds the outcome of one plan.
-func (r *PruneResult) addPruned(id string, out prune.Pruned) {
+func (r *PruneResult) addPruned(id string, out retention.Pruned) {
 	r.Plans = append(r.Plans, id)
 	r.Removed += out.Gone
 	r.SegmentsRemoved += out.Segments.Gone

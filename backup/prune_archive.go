@@ -8,27 +8,25 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // decideArchive decides about the files that were imported from directories. The backups are decided without
 // them, so a file replaces none. After its first 30 days, a file stays if the policy would keep a backup of
 // the file's own date. If that is a guess, the file takes no other's place, and stays until it is released.
 func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backups []retention.Item,
-	keeps keep.Keeps, now time.Time,
+	keeps retention.Keeps, now time.Time,
 ) ([]retention.Decision, error) {
-	a, err := lineage.ReadArchive(ctx, o.Repo, c)
+	a, err := timeline.ReadArchive(ctx, o.Repo, c)
 	if err != nil || len(a.Files) == 0 {
 		return nil, err
 	}
-	c = lineage.ArchiveOf(c)
+	c = timeline.ArchiveOf(c)
 	files, forged, err := o.census(now).Items(ctx, c, c.Backups())
 	if err != nil {
 		return nil, err
 	}
-	byID := map[object.SnapshotID]lineage.ArchivedFile{}
+	byID := map[object.SnapshotID]timeline.ArchivedFile{}
 	for _, f := range a.Files {
 		byID[f.Entry.ID] = f
 	}
@@ -59,7 +57,7 @@ func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backu
 		if !isFile {
 			continue
 		}
-		until := f.Entry.Time().Add(archived.KeptFor)
+		until := f.Entry.Time().Add(object.ArchiveKeptFor)
 		if until.After(now) && until.After(d.Item.KeptUntil) && !d.Item.Undated {
 			d.Keep = true
 			d.Why = []string{"imported; kept at least until " + until.UTC().Format(time.DateOnly)}

@@ -8,11 +8,9 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // decidePrune reads the repository and applies the policy. In a dry run, a refusal is part of the result.
@@ -58,7 +56,7 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole := lineage.WithArchive(catalog)
+	whole := timeline.WithArchive(catalog)
 	// The files come first: a plan checks that one of the last backups that it keeps exists.
 	res.addBackups(whole.Backups(), slices.Concat(files, decisions), now)
 	for _, e := range o.abandonedUploads(whole, now) {
@@ -78,13 +76,13 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 }
 
 // readKeeps returns the keeps, and applies them to the items.
-func (o *PruneOptions) readKeeps(ctx context.Context, items []retention.Item) (keep.Keeps, error) {
-	keeps, err := keep.List(ctx, o.Repo.Documents(), "")
+func (o *PruneOptions) readKeeps(ctx context.Context, items []retention.Item) (retention.Keeps, error) {
+	keeps, err := retention.ListKeeps(ctx, o.Repo.Documents(), "")
 	o.applyKeeps(keeps, items)
 	return keeps, err
 }
 
-func (o *PruneOptions) applyKeeps(keeps keep.Keeps, items []retention.Item) {
+func (o *PruneOptions) applyKeeps(keeps retention.Keeps, items []retention.Item) {
 	longest := keeps.Longest(o.Repo.Documents())
 	for i, it := range items {
 		items[i].KeptUntil = longest[it.ID].Until
@@ -100,7 +98,7 @@ func (o *PruneOptions) keepIrremovable(ctx context.Context, decisions []retentio
 		}
 		e := repo.Entry{Timeline: d.Item.Timeline, Revision: d.Item.Revision, ID: d.Item.ID}
 		_, err := repo.ReadManifest(ctx, o.Repo, e)
-		if why := prune.Obstacle(err); why != "" {
+		if why := retention.RemovalObstacle(err); why != "" {
 			decisions[i].Keep, decisions[i].Why = true, []string{why}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 )
@@ -22,7 +22,7 @@ const peekMargin = 30 * time.Second
 // SeaweedFS denies access to a bucket over its quota, but allows deletions. Only a deletion distinguishes
 // that from missing permissions: if it is denied too, both errors are returned.
 func (o *PruneOptions) runFull(ctx context.Context, refusal error) (*PruneResult, error) {
-	s, err := lease.Peek(ctx, o.Repo.Store(), pruneLease)
+	s, err := coord.PeekLease(ctx, o.Repo.Store(), pruneLease)
 	if err != nil {
 		return nil, fmt.Errorf("prune: %w", err)
 	}
@@ -50,7 +50,7 @@ func (o *PruneOptions) isFull(err error) bool {
 }
 
 // otherPruneError refuses to run at the same time as another prune.
-func otherPruneError(s lease.Status) error {
+func otherPruneError(s coord.LeaseStatus) error {
 	until := s.Until.UTC().Format(time.RFC3339)
 	return fail.Refused(fmt.Errorf("another prune is running on %s, until %s", s.Holder, until),
 		"wait for it to end")

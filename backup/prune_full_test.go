@@ -14,9 +14,8 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
@@ -71,11 +70,11 @@ func TestPruneFullStore(t *testing.T) {
 				t.Errorf("no space after the prune: %v", err)
 			}
 			// The plan was stored as soon as there was space, and is finished.
-			if p, err := prune.PlansOf(r.repo).Read(t.Context(), res.Plans[0]); err != nil ||
+			if p, err := retention.PrunePlansOf(r.repo).Read(t.Context(), res.Plans[0]); err != nil ||
 				len(p.Remove) != 4 {
 				t.Errorf("the plan: %+v, %v", p, err)
 			}
-			if open, err := prune.PlansOf(r.repo).Unfinished(t.Context()); err != nil || len(open) != 0 {
+			if open, err := retention.PrunePlansOf(r.repo).Unfinished(t.Context()); err != nil || len(open) != 0 {
 				t.Errorf("unfinished: %+v, %v", open, err)
 			}
 		})
@@ -93,8 +92,8 @@ func TestPruneFullStoreHeld(t *testing.T) {
 func testHeld(t *testing.T, says store.Kind) {
 	r := newRig(t)
 	r.hours(t, 4, time.Now())
-	if _, o, err := lease.Take(t.Context(), r.repo.Store(), pruneLease,
-		lease.Claim{Holder: "other", Tick: time.Now(), TTL: pruneTTL}); err != nil || o != lease.Mine {
+	if _, o, err := coord.TakeLease(t.Context(), r.repo.Store(), pruneLease,
+		coord.LeaseClaim{Holder: "other", Tick: time.Now(), TTL: pruneTTL}); err != nil || o != coord.LeaseMine {
 		t.Fatalf("%v, %v", o, err)
 	}
 	full, err := repo.Open(t.Context(), fullStore{r.st, says}, "main")

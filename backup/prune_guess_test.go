@@ -10,16 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/foreign/crondir"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/crondir"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/integration/repotest"
 )
 
 // A cronFile is a snapshot that a job has written. Only a certain one has its date in its own name.
@@ -68,18 +66,18 @@ func (r *keepRig) importFiles(files []cronFile, rnd *rand.Rand) {
 	for _, entry := range listed {
 		f, date := byName[entry.Name], entry.Date(entry.Modified, r.now)
 		m, data := repotest.NewManifest(a.TimelineFor(f.revision), f.revision, r.now)
-		m.Source.Members = []manifest.ClusterMember{{Name: "m", PeerURLs: []string{f.peer}}}
+		m.Source.Members = []object.ClusterMember{{Name: "m", PeerURLs: []string{f.peer}}}
 		r.check(r.repo.PutData(ctx, m, repotest.Source(data)))
 		facts := crondir.FileFacts{Name: f.name, Time: date.Time, Basis: date.Basis}
-		r.check(a.NoteFile(ctx, lineage.NewArchivedFile(m, facts)))
+		r.check(a.NoteFile(ctx, timeline.NewArchivedFile(m, facts)))
 		r.check(r.repo.PutManifest(ctx, m))
 	}
 }
 
-func (r *keepRig) archiveOf(in *repo.Repo) *lineage.Archive {
+func (r *keepRig) archiveOf(in *repo.Repo) *timeline.Archive {
 	c, err := in.Catalog(r.Context())
 	r.check(err)
-	a, err := lineage.ReadArchive(r.Context(), in, c)
+	a, err := timeline.ReadArchive(r.Context(), in, c)
 	r.check(err)
 	return a
 }
@@ -110,7 +108,7 @@ func TestGuessesDecideNothing(t *testing.T) {
 				r.check(err)
 			}
 			a := r.archiveOf(o.Repo)
-			r.check(lineage.OrderFiles(ctx, o.Repo, a.Files))
+			r.check(timeline.OrderFiles(ctx, o.Repo, a.Files))
 			last := map[object.Revision]object.Revision{}
 			for _, f := range a.Files {
 				rev := f.Entry.Revision
@@ -132,9 +130,9 @@ func TestGuessesDecideNothing(t *testing.T) {
 			delete(newest, r.now.Format("2006-01")) // a backup is newer
 			r.now = r.now.AddDate(0, 0, 31)
 			r.wantFiles(o, slices.AppendSeq(slices.Clone(guessed), maps.Values(newest)))
-			released := a.Files[slices.IndexFunc(a.Files, lineage.ArchivedFile.IsGuess)].Entry
+			released := a.Files[slices.IndexFunc(a.Files, timeline.ArchivedFile.IsGuess)].Entry
 			if round%3 != 1 {
-				r.check(keep.NoteRelease(ctx, o.Repo.Documents(), released.ID, r.now))
+				r.check(retention.NoteRelease(ctx, o.Repo.Documents(), released.ID, r.now))
 				guessed = slices.DeleteFunc(guessed,
 					func(rev object.Revision) bool { return rev == released.Revision })
 				r.wantFiles(o, slices.AppendSeq(guessed, maps.Values(newest)))

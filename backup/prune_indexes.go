@@ -5,12 +5,11 @@ import (
 	"errors"
 	"slices"
 
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/logindex"
-	"etcd-steward/internal/backup/objectlock"
 )
 
 // decideIndexes finds the indexes for whose revisions the policy keeps no segment. A stored plan cannot name
@@ -31,7 +30,7 @@ func (o *PruneOptions) decideIndexes(ctx context.Context, res *PruneResult, c *r
 		return x.Modified.After(c.Latest) || slices.ContainsFunc(res.segments, isCovered)
 	}
 	for _, t := range timelines {
-		all, err := logindex.List(ctx, o.Repo, t)
+		all, err := changelog.ListIndexes(ctx, o.Repo, t)
 		if err != nil {
 			return err
 		}
@@ -43,7 +42,7 @@ func (o *PruneOptions) decideIndexes(ctx context.Context, res *PruneResult, c *r
 // removeIndexes leaves locked ones to a later prune.
 func (o *PruneOptions) removeIndexes(ctx context.Context, spent []object.Segment) error {
 	for _, x := range spent {
-		until, err := objectlock.Until(ctx, o.Repo.Store(), x.Key, o.Now())
+		until, err := retention.LockedUntil(ctx, o.Repo.Store(), x.Key, o.Now())
 		if err == nil && until.IsZero() {
 			err = o.Repo.Store().Delete(ctx, x.Key)
 		}

@@ -9,15 +9,12 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/integration/repotest"
 )
 
 // keepRig is a repository of m1, which has pinned its own key, with a clock that the test moves.
@@ -46,7 +43,7 @@ func (r *keepRig) check(err error) {
 }
 
 // days takes a backup on each of the next days.
-func (r *keepRig) days(n int) (all []*manifest.Manifest) {
+func (r *keepRig) days(n int) (all []*object.Manifest) {
 	for range n {
 		r.now, r.rev = r.now.AddDate(0, 0, 1), r.rev+1
 		line := object.Timeline{Cluster: testCluster, Cut: 1}
@@ -55,9 +52,9 @@ func (r *keepRig) days(n int) (all []*manifest.Manifest) {
 	return all
 }
 
-func (r *keepRig) keep(in *repo.Repo, m *manifest.Manifest, days int) {
-	k := keep.Keep{ID: m.ID, At: r.now, Until: r.now.AddDate(0, 0, days), Note: "before 1.35"}
-	r.check(keep.Put(r.Context(), in.Documents(), k))
+func (r *keepRig) keep(in *repo.Repo, m *object.Manifest, days int) {
+	k := retention.Keep{ID: m.ID, At: r.now, Until: r.now.AddDate(0, 0, days), Note: "before 1.35"}
+	r.check(retention.PutKeep(r.Context(), in.Documents(), k))
 }
 
 func (r *keepRig) options() PruneOptions {
@@ -109,7 +106,7 @@ func TestKeptForAYear(t *testing.T) {
 		r.now = r.now.AddDate(0, 0, step-1)
 		r.days(1)
 		r.prune(r.options(), 1, 2, 3, r.rev-1, r.rev)
-		r.check(prune.PlansOf(r.repo).Expire(t.Context(), r.now))
+		r.check(retention.PrunePlansOf(r.repo).Expire(t.Context(), r.now))
 	}
 	r.days(1)
 	r.prune(r.options(), r.rev-1, r.rev)
@@ -129,7 +126,7 @@ func TestReleased(t *testing.T) {
 	r.prune(r.options(), 1, 2, 3, 4, 5, 6)
 	for _, m := range all[:3] {
 		for _, want := range []bool{true, false} {
-			had, err := keep.Release(t.Context(), r.repo.Documents(), m.ID, r.now)
+			had, err := retention.ReleaseKeeps(t.Context(), r.repo.Documents(), m.ID, r.now)
 			if had != want || err != nil {
 				t.Errorf("released: %t, %v, want %t", had, err, want)
 			}
@@ -140,8 +137,8 @@ func TestReleased(t *testing.T) {
 
 // TestKeptOnEveryPath tries each way in which a prune removes the objects of a snapshot.
 func TestKeptOnEveryPath(t *testing.T) {
-	for name, try := range map[string]func(r *keepRig, old *manifest.Manifest){
-		"a dry run": func(r *keepRig, old *manifest.Manifest) {
+	for name, try := range map[string]func(r *keepRig, old *object.Manifest){
+		"a dry run": func(r *keepRig, old *object.Manifest) {
 			r.keep(r.repo, old, 90)
 			o := r.options()
 			o.DryRun = true
@@ -150,7 +147,7 @@ func TestKeptOnEveryPath(t *testing.T) {
 				r.Errorf("%+v", res)
 			}
 		},
-		"a full store": func(r *keepRig, old *manifest.Manifest) {
+		"a full store": func(r *keepRig, old *object.Manifest) {
 			r.keep(r.repo, old, 90)
 			full, err := repo.Open(r.Context(), fullStore{r.st, store.NoSpace}, "main")
 			r.check(err)
@@ -158,26 +155,26 @@ func TestKeptOnEveryPath(t *testing.T) {
 			o.Repo = full.Trusting(r.repo.Trust())
 			r.prune(o, 1, 3, 4)
 		},
-		"kept while the prune asks": func(r *keepRig, old *manifest.Manifest) {
+		"kept while the prune asks": func(r *keepRig, old *object.Manifest) {
 			o := r.options()
 			o.Confirm = func(*PruneResult) error { r.keep(r.repo, old, 90); return nil }
 			if res := r.prune(o, 1, 3, 4); len(res.Left) != 1 {
 				r.Errorf("%+v", res)
 			}
 		},
-		"a stored plan": func(r *keepRig, old *manifest.Manifest) {
+		"a stored plan": func(r *keepRig, old *object.Manifest) {
 			c, err := r.repo.Catalog(r.Context())
 			r.check(err)
-			plans, newest := prune.PlansOf(r.repo), c.Entries[3]
-			p := plans.New(r.now, "m1", "last 2", []prune.Removal{prune.RemovalOf(c.Entries[0], "old")},
-				[]prune.Kept{{ID: newest.ID, Timeline: newest.Timeline, Revision: newest.Revision}})
+			plans, newest := retention.PrunePlansOf(r.repo), c.Entries[3]
+			p := plans.New(r.now, "m1", "last 2", []retention.Removal{retention.RemovalOf(c.Entries[0], "old")},
+				[]retention.KeptBackup{{ID: newest.ID, Timeline: newest.Timeline, Revision: newest.Revision}})
 			r.check(plans.Put(r.Context(), p))
 			r.keep(r.repo, old, 90)
-			_, err = plans.Execute(r.Context(), p, prune.ExecuteOptions{Now: r.now})
+			_, err = plans.Execute(r.Context(), p, retention.ExecuteOptions{Now: r.now})
 			r.check(err)
 			r.prune(r.options(), 1, 3, 4)
 		},
-		"a lost manifest": func(r *keepRig, old *manifest.Manifest) {
+		"a lost manifest": func(r *keepRig, old *object.Manifest) {
 			r.now = time.Now().AddDate(0, 0, 2)
 			r.keep(r.repo, old, 90)
 			long := time.Now().AddDate(0, 0, -2)
@@ -187,7 +184,7 @@ func TestKeptOnEveryPath(t *testing.T) {
 				r.Errorf("%+v", res)
 			}
 		},
-		"a copy": func(r *keepRig, old *manifest.Manifest) {
+		"a copy": func(r *keepRig, old *object.Manifest) {
 			r.keep(r.repo, old, 5000)
 			repotest.PutRaw(r.T, r.repo.Store(), r.keepKeys()[0], []byte("overwritten"))
 			to, err := repo.Open(r.Context(), repotest.StoreOf(r.T), "main")
@@ -200,7 +197,7 @@ func TestKeptOnEveryPath(t *testing.T) {
 				r.prune(o, 1, 3, 4)
 			}
 		},
-		"a stranger's keep": func(r *keepRig, old *manifest.Manifest) {
+		"a stranger's keep": func(r *keepRig, old *object.Manifest) {
 			r.keep(r.open(r.T).Trusting(repotest.NewHost(r.T, "x").Policy()), old, 90)
 			r.prune(r.options(), 3, 4)
 		},
@@ -223,8 +220,8 @@ func TestKeptFile(t *testing.T) {
 	c, err := r.o.Repo.Catalog(t.Context())
 	r.check(err)
 	now, signing := time.Now(), repo.Through(r.o.Repo, r.o.Repo.Store())
-	k := keep.Keep{ID: lineage.ArchiveOf(c).Backups()[0].ID, At: now, Until: now.AddDate(0, 0, 90)}
-	r.check(keep.Put(t.Context(), signing.Trusting(repotest.NewHost(t, "m1").Policy()).Documents(), k))
+	k := retention.Keep{ID: timeline.ArchiveOf(c).Backups()[0].ID, At: now, Until: now.AddDate(0, 0, 90)}
+	r.check(retention.PutKeep(t.Context(), signing.Trusting(repotest.NewHost(t, "m1").Policy()).Documents(), k))
 	for removed, days := range []int{89, 91} {
 		res, err := Prune(t.Context(), PruneOptions{
 			Repo: r.o.Repo, Policy: retention.Policy{Last: 2}, AllowUnverified: "test", Host: "h",

@@ -6,11 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/retention"
 )
 
 // kitVersion is a version of a node kit as a listing shows it.
@@ -19,7 +18,7 @@ type kitVersion struct {
 	at       time.Time // when it was first seen on its host
 	stored   time.Time
 	manifest bool
-	removal  prune.KitRemoval
+	removal  retention.KitRemoval
 }
 
 // decideKits finds the node kits that no kept backup needs: those older than the one that was in use when the
@@ -40,14 +39,14 @@ func (o *PruneOptions) decideKits(ctx context.Context, res *PruneResult, c *repo
 	for _, v := range kitVersions(c) {
 		switch {
 		case found[v.Host]:
-			_, err := kits.Of(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{})
-			if sealed.IsRefusal(err) {
+			_, err := kit.StoreOf(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{})
+			if object.IsRefusal(err) {
 				return err
 			}
 			v.removal.Why = "older than the oldest backup's"
 			res.Kits = append(res.Kits, v.removal)
 		case v.manifest && !v.at.After(oldest):
-			counts, err := kits.Of(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{})
+			counts, err := kit.StoreOf(o.Repo.Documents()).Counts(ctx, v.KitName, time.Time{})
 			if err != nil {
 				return err
 			}
@@ -71,7 +70,7 @@ func kitVersions(c *repo.Catalog) (all []kitVersion) {
 			all = append(all, kitVersion{
 				KitName: object.KitName{Host: o.ID.Host, ID: o.ID.ID, Manifest: true},
 				at:      object.CredibleTime(o.ID.ID, o.Modified), stored: o.Modified,
-				removal: prune.KitRemoval{Host: o.ID.Host, ID: o.ID.ID},
+				removal: retention.KitRemoval{Host: o.ID.Host, ID: o.ID.ID},
 			})
 			last++
 		}

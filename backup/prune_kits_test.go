@@ -6,11 +6,11 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/integration/repotest"
 )
 
 // TestPruneKits: the kit that was in use at the oldest kept backup stays, with all later ones. A forged one
@@ -29,7 +29,7 @@ func TestPruneKits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, _, err := kits.Of(own.Trusting(by.Policy(by)).Documents()).Put(t.Context(), "m1", []byte(content),
+		k, _, err := kit.StoreOf(own.Trusting(by.Policy(by)).Documents()).Put(t.Context(), "m1", []byte(content),
 			[]age.Recipient{to}, now.Add(-ago))
 		if err != nil {
 			t.Fatal(err)

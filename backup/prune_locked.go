@@ -7,16 +7,14 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 )
 
 // leaveLocked takes the folds between two locked segments out of the queue, and counts them as locked. Under
 // a long Object Lock, most expired segments wait for weeks, and each prune would plan and probe all of them.
 // A member without a lock is removed when that of a neighbour ends.
-func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time) prune.SegmentsRemoved {
+func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time) retention.SegmentsRemoved {
 	until := make([]time.Time, len(q.later))
 	lockOf := func(key string) (time.Time, bool) {
 		info, err := r.Store().Head(ctx, key) // after an error, the plan probes each member
@@ -33,11 +31,11 @@ func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.T
 		}
 		return nil
 	})
-	var out prune.SegmentsRemoved
+	var out retention.SegmentsRemoved
 	left := map[*object.Fold]bool{}
 	for i, d := range q.later {
 		if !until[i].IsZero() {
-			out.Locked, left[d.Segment.Fold] = out.Locked+fold.Count(d.Segment), true
+			out.Locked, left[d.Segment.Fold] = out.Locked+repo.CountSegments(d.Segment), true
 		}
 		if until[i].After(out.LockedUntil) {
 			out.LockedUntil = until[i]

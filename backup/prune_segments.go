@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -73,11 +71,11 @@ const overdueSegments = 2
 // addFate joins consecutive segments with the same fate, so that thousands of them need only a few lines.
 func addFate(all []SegmentsFate, d retention.SegmentDecision) []SegmentsFate {
 	s := d.Segment
-	oldest, at := fold.FirstID(s).Time(), s.ID.Time()
+	oldest, at := repo.FirstSegmentID(s).Time(), s.ID.Time()
 	if n := len(all); n > 0 {
 		if last := &all[n-1]; last.Timeline == s.Timeline && last.Keep == d.Keep && last.Why == d.Why {
 			last.Last = max(last.Last, s.Last)
-			last.Segments += fold.Count(s)
+			last.Segments += repo.CountSegments(s)
 			last.Bytes += s.Size
 			if oldest.Before(last.Oldest) {
 				last.Oldest = oldest
@@ -89,7 +87,7 @@ func addFate(all []SegmentsFate, d retention.SegmentDecision) []SegmentsFate {
 		}
 	}
 	return append(all, SegmentsFate{
-		Timeline: s.Timeline, First: s.First, Last: s.Last, Segments: fold.Count(s), Bytes: s.Size,
+		Timeline: s.Timeline, First: s.First, Last: s.Last, Segments: repo.CountSegments(s), Bytes: s.Size,
 		Oldest: oldest, Newest: at, Keep: d.Keep, Why: d.Why,
 	})
 }
@@ -113,16 +111,16 @@ func (r *PruneResult) segmentsToGo() *removalQueue {
 func (q *removalQueue) objects() int {
 	n := len(q.ready)
 	for _, d := range q.later {
-		n += fold.Count(d.Segment)
+		n += repo.CountSegments(d.Segment)
 	}
 	return n
 }
 
 // moveTo moves as many segments to a plan as that can have.
-func (q *removalQueue) moveTo(ctx context.Context, r *repo.Repo, p *prune.Plan) error {
-	for ; len(q.later) > 0 && len(q.ready) < prune.SegmentsMax; q.later = q.later[1:] {
+func (q *removalQueue) moveTo(ctx context.Context, r *repo.Repo, p *retention.PrunePlan) error {
+	for ; len(q.later) > 0 && len(q.ready) < retention.PlanSegmentsMax; q.later = q.later[1:] {
 		d := q.later[0]
-		members, err := repo.UnfoldRemaining(ctx, r, []object.Segment{d.Segment}, fold.Every)
+		members, err := repo.UnfoldRemaining(ctx, r, []object.Segment{d.Segment}, repo.EveryFold)
 		if err != nil {
 			return err
 		}

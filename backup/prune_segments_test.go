@@ -9,10 +9,9 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
@@ -38,13 +37,13 @@ func (r *rig) daily(t *testing.T, now time.Time) (line object.Timeline) {
 	return line
 }
 
-func (r *rig) windows(t *testing.T) []cover.Window {
+func (r *rig) windows(t *testing.T) []changelog.Window {
 	t.Helper()
 	c, err := r.repo.Catalog(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cover.Windows(cover.Snapshots(c), c.Segments)
+	return changelog.Windows(changelog.SnapshotsOf(c), c.Segments)
 }
 
 var twoDays = retention.Policy{Last: 2, AnyMoment: 48 * time.Hour}
@@ -76,7 +75,7 @@ func TestPruneSegments(t *testing.T) {
 		len(res.Plans) != 1 {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	p, err := prune.PlansOf(r.repo).Read(t.Context(), res.Plans[0])
+	p, err := retention.PrunePlansOf(r.repo).Read(t.Context(), res.Plans[0])
 	if err != nil || len(p.Segments) != 1 || len(p.Segments[0].Keys) != 12 ||
 		!strings.Contains(p.Segments[0].Why, "2d") {
 		t.Errorf("the plan: %+v, %v", p, err)

@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
@@ -20,10 +19,10 @@ import (
 )
 
 // hours returns a repository with one backup for each hour before now, the newest last.
-func (r *rig) hours(t *testing.T, n int, now time.Time) []*manifest.Manifest {
+func (r *rig) hours(t *testing.T, n int, now time.Time) []*object.Manifest {
 	t.Helper()
 	content, info := snapshotFile(t, 3)
-	var all []*manifest.Manifest
+	var all []*object.Manifest
 	for i := n; i > 0; i-- {
 		all = append(all, r.add(t, content, info, now.Add(-time.Duration(i)*time.Hour), false))
 	}
@@ -173,9 +172,9 @@ func TestPruneLeavesAlone(t *testing.T) {
 		t.Errorf("the lock is not reported: %+v", res.Remove)
 	}
 
-	l2, outcome, err := lease.Take(t.Context(), r.repo.Store(), pruneLease,
-		lease.Claim{Holder: "other", Tick: time.Now(), TTL: time.Minute})
-	if err != nil || outcome != lease.Mine {
+	l2, outcome, err := coord.TakeLease(t.Context(), r.repo.Store(), pruneLease,
+		coord.LeaseClaim{Holder: "other", Tick: time.Now(), TTL: time.Minute})
+	if err != nil || outcome != coord.LeaseMine {
 		t.Fatal(outcome, err)
 	}
 	if _, err := Prune(t.Context(), o); fail.ExitCode(err) != fail.Unsafe ||
@@ -207,11 +206,11 @@ func TestPruneDamagedManifest(t *testing.T) {
 }
 
 // putLocked stores a backup as in a store with Object Lock: its manifest has the end of the lock.
-func putLocked(t *testing.T, r *rig, m *manifest.Manifest, obj []byte, until time.Time) {
+func putLocked(t *testing.T, r *rig, m *object.Manifest, obj []byte, until time.Time) {
 	t.Helper()
 	r.put(t, m, obj)
 	m.RetainUntil = until
-	doc, err := manifest.Encode(m)
+	doc, err := object.EncodeManifest(m)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 )
@@ -21,7 +20,7 @@ func TestPruneTwin(t *testing.T) {
 	all := r.hours(t, 8, now)
 	var forged []string
 	// One is removed, one stays, and one is removed as data alone.
-	for i, of := range []*manifest.Manifest{all[0], all[7], all[3]} {
+	for i, of := range []*object.Manifest{all[0], all[7], all[3]} {
 		content, info := snapshotFile(t, []int{1, 20, 21}[i]) // with revisions that the real ones do not have
 		m, obj := r.sealed(t, content, info, of.ID.Time(), false)
 		m.ID = of.ID

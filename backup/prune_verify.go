@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
@@ -82,7 +82,7 @@ func (o *PruneOptions) verifyItem(ctx context.Context, c *repo.Catalog, it *rete
 	if err != nil {
 		return err
 	}
-	check := &marks.Verification{
+	check := &coord.Verification{
 		Level: verdict.Level, OK: verdict.OK, Signed: &trust.Verdict{State: trust.Trusted},
 	}
 	it.Good = verdict.OK || verdict.Unknown

@@ -10,18 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	forging "etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -52,8 +50,8 @@ func newSite(t *testing.T, rng *rand.Rand, content []byte, info dbfile.Info) *si
 		clock:   time.Now().Add(-time.Hour).Truncate(time.Second),
 		newest:  info.Revision, content: content, info: info,
 	}
-	all := &roster.Roster{Hosts: []trust.Pin{s.masters[0].Pin(), s.masters[1].Pin()}}
-	s.must(roster.Create(t.Context(), s.repo.Documents(), s.code.Signer, all))
+	all := &coord.Roster{Hosts: []trust.Pin{s.masters[0].Pin(), s.masters[1].Pin()}}
+	s.must(coord.CreateRoster(t.Context(), s.repo.Documents(), s.code.Signer, all))
 	for step := range 2 + rng.IntN(8) {
 		s.write(s.masters[rng.IntN(2)], step == 0 || rng.IntN(4) == 0)
 	}
@@ -97,7 +95,7 @@ func (s *site) write(by repotest.Host, isSnapshot bool) {
 	s.must(os.Chtimes(s.file(key), s.clock, s.clock))
 }
 
-func manifestKey(m *manifest.Manifest) string {
+func manifestKey(m *object.Manifest) string {
 	return object.ManifestKey(m.Timeline, m.Database.Revision, m.ID)
 }
 
@@ -143,13 +141,13 @@ var forgeries = map[string]func(s *site, pin trust.Pin, since time.Time) (isRead
 	"the code's signature of other bytes": func(s *site, pin trust.Pin, since time.Time) bool {
 		list := trust.AllowedSigners{Serial: 7}
 		list.Revoke(pin, since)
-		doc := forging.Must(sealed.WithSignature(forging.Must(sealed.Seal("signers", 1, list)), s.code.Signer.Sign(nil)))
+		doc := forging.Must(object.WithSignature(forging.Must(object.Seal("signers", 1, list)), s.code.Signer.Sign(nil)))
 		repotest.PutRaw(s.t, s.st, "main/signers/00000007.json", doc)
 		return true
 	},
 	"junk":           junk(1, "junk"),
 	"nothing":        junk(1, ""),
-	"a newer format": junk(1, string(forging.Must(sealed.Seal("signers", 99, trust.AllowedSigners{Serial: 1})))),
+	"a newer format": junk(1, string(forging.Must(object.Seal("signers", 99, trust.AllowedSigners{Serial: 1})))),
 	"a large object": junk(1, string(make([]byte, 1<<20))),
 	"a flood":        junk(600, "junk"),
 }
@@ -264,8 +262,8 @@ func TestVerifiedRevocations(t *testing.T) {
 
 		next := repotest.NewHost(t, "new code")
 		s.must(s.laptop(s.st).Signers().SignAgain(t.Context(), next.Signer))
-		all := &roster.Roster{Hosts: []trust.Pin{m1, s.masters[1].Pin()}}
-		s.must(roster.Replace(t.Context(), s.repo.Documents(), next.Signer, all))
+		all := &coord.Roster{Hosts: []trust.Pin{m1, s.masters[1].Pin()}}
+		s.must(coord.ReplaceRoster(t.Context(), s.repo.Documents(), next.Signer, all))
 		s.code = next
 		dir := filepath.Join(t.TempDir(), "copy")
 		s.must(os.CopyFS(dir, os.DirFS(s.dir))) // every object gets a new time

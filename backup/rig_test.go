@@ -19,13 +19,12 @@ import (
 	"go.uber.org/zap"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/repotest"
 )
 
 // testCluster is the cluster ID of the rig's backups.
@@ -123,14 +122,14 @@ func compacted(t testing.TB, path string) string {
 // add stores a backup of content with the given time, encrypted or not.
 func (r *rig) add(t testing.TB, content []byte, info dbfile.Info, at time.Time,
 	encrypted bool,
-) *manifest.Manifest {
+) *object.Manifest {
 	t.Helper()
 	m, object := r.sealed(t, content, info, at, encrypted)
 	r.put(t, m, object)
 	return m
 }
 
-func (r *rig) putData(t testing.TB, m *manifest.Manifest, object []byte) {
+func (r *rig) putData(t testing.TB, m *object.Manifest, object []byte) {
 	t.Helper()
 	if err := r.repo.PutData(t.Context(), m, store.Source{
 		Reader: bytes.NewReader(object),
@@ -140,7 +139,7 @@ func (r *rig) putData(t testing.TB, m *manifest.Manifest, object []byte) {
 	}
 }
 
-func (r *rig) put(t testing.TB, m *manifest.Manifest, object []byte) {
+func (r *rig) put(t testing.TB, m *object.Manifest, object []byte) {
 	t.Helper()
 	r.putData(t, m, object)
 	if err := r.repo.PutManifest(t.Context(), m); err != nil {
@@ -150,7 +149,7 @@ func (r *rig) put(t testing.TB, m *manifest.Manifest, object []byte) {
 
 func (r *rig) sealed(t testing.TB, content []byte, info dbfile.Info, at time.Time,
 	encrypted bool,
-) (*manifest.Manifest, []byte) {
+) (*object.Manifest, []byte) {
 	t.Helper()
 	var obj bytes.Buffer
 	var o envelope.Options
@@ -170,13 +169,13 @@ func (r *rig) sealed(t testing.TB, content []byte, info dbfile.Info, at time.Tim
 	}
 	var sum object.SHA256
 	copy(sum[:], content[len(content)-sha256.Size:])
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: object.NewSnapshotID(at), Cluster: "main", Timeline: object.Timeline{
 			Cluster: testCluster,
 			Cut:     1,
 		},
 		Database: verify.Database(info, sum),
-		Source: manifest.Source{
+		Source: object.Source{
 			EtcdVersion: "3.7.3", MemberID: "00000000000000aa", MemberName: "m1",
 			Quorum: true, RaftTerm: r.term, RaftIndex: 9, Host: "h", Steward: "test", Seconds: 0.1,
 		},

@@ -8,8 +8,8 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -45,7 +45,7 @@ func TestHistoryTimes(t *testing.T) {
 	}
 	times := map[object.Revision]rebuild.Time{}
 	o := ViewOptions{Repo: w.repo, Identities: ids, Scratch: filepath.Join(t.TempDir(), "scratch")}
-	for c, err := range History(t.Context(), s, keys.Prefix("key"), o) {
+	for c, err := range History(t.Context(), s, query.Prefix("key"), o) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,27 +5,23 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // Description is everything known about one backup.
 type Description struct {
-	Manifest *manifest.Manifest `json:"manifest"`
+	Manifest *object.Manifest `json:"manifest"`
 	// Verified is the last verification; nil if there was none.
-	Verified *marks.Verification `json:"verified,omitempty"`
+	Verified *coord.Verification `json:"verified,omitempty"`
 	Data     Stored              `json:"data"`
 	// Signed is the signer of the manifest.
 	Signed trust.Verdict `json:"signed"`
@@ -58,11 +54,11 @@ type Stored struct {
 // Show reads one backup's manifest and the result of its last verification, and asks the store about its
 // data. It does not read the data.
 func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description, error) {
-	c, err := inventory.Listed(ctx, r, 0)
+	c, err := timeline.ListedCatalog(ctx, r, 0)
 	if err != nil {
 		return nil, err
 	}
-	inv, err := inventory.Of(ctx, r, c)
+	inv, err := timeline.InventoryOf(ctx, r, c)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +72,7 @@ func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description
 	return describeBackup(ctx, inv, id)
 }
 
-func describeBackup(ctx context.Context, inv *inventory.Inventory, id object.SnapshotID,
+func describeBackup(ctx context.Context, inv *timeline.Inventory, id object.SnapshotID,
 ) (*Description, error) {
 	r, c := inv.Repo, inv.Catalog
 	h, err := inv.WholeHistory(ctx)
@@ -96,7 +92,7 @@ func describeBackup(ctx context.Context, inv *inventory.Inventory, id object.Sna
 		Manifest: m, Signed: m.Signed,
 		Data: Stored{Store: r.Store().String(), Key: m.Object.Key, Bytes: m.Object.Size},
 	}
-	a, err := lineage.ReadArchive(ctx, r, c)
+	a, err := timeline.ReadArchive(ctx, r, c)
 	if err != nil {
 		return nil, err
 	}
@@ -134,17 +130,17 @@ func logAfter(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) 
 		return nil, err
 	}
 	segs = slices.DeleteFunc(segs, func(s object.Segment) bool { return s.Last <= e.Revision })
-	w := cover.Windows([]cover.Snapshot{{Entry: e, Compact: cover.Unknown}}, segs)[0]
+	w := changelog.Windows([]changelog.Snapshot{{Entry: e, Compact: changelog.UnknownCompact}}, segs)[0]
 	if w.To == e.Revision {
 		return nil, nil //nolint:nilnil // nothing follows
 	}
 	segs = slices.DeleteFunc(segs, func(s object.Segment) bool { return s.First > w.To })
-	f := &Follows{To: w.To, Segments: fold.Count(segs...)}
+	f := &Follows{To: w.To, Segments: repo.CountSegments(segs...)}
 	for _, s := range segs {
 		f.Bytes += s.Size
 	}
 	marks, err := r.Marks().VerifiedRanges(ctx, e.Timeline)
-	if sealed.ExceptRefusal(err) != nil && store.KindOf(err) != store.Denied {
+	if object.ExceptRefusal(err) != nil && store.KindOf(err) != store.Denied {
 		return nil, err
 	}
 	_, f.Reach = verify.RunsOf(segs).Verified(marks, e.Revision+1, w.To)

@@ -9,7 +9,6 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 )
@@ -59,7 +58,7 @@ func Signers(ctx context.Context, r *repo.Repo) ([]Signer, error) {
 	}
 	backups := catalog.Backups()
 	backups = backups[max(0, len(backups)-signersRead):]
-	manifests := make([]*manifest.Manifest, len(backups))
+	manifests := make([]*object.Manifest, len(backups))
 	err = point.Each(ctx, backups, func(ctx context.Context, i int, e repo.Entry) error {
 		m, err := r.Inspect(ctx, e)
 		if _, about := damage.Of(ctx, err); err != nil && !about {

@@ -16,14 +16,12 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/summary"
+	"etcd-steward/integration/repotest"
 )
 
 // newSummarizedLog returns a longLog of 600 segments with snapshots at the revisions 100 and 1101, and its
@@ -65,10 +63,10 @@ func (l *longLog) listed(t *testing.T, c *repo.Catalog) string {
 	return string(must(json.MarshalIndent(got, "", " ")))
 }
 
-func (l *longLog) forgeSummary(t *testing.T, change func(*summary.Summary)) {
-	s := summary.Read(t.Context(), l.repo.Documents())
+func (l *longLog) forgeSummary(t *testing.T, change func(*repo.Summary)) {
+	s := repo.ReadSummary(t.Context(), l.repo.Documents())
 	change(&s)
-	if err := summary.Write(t.Context(), l.repo.Documents(), s); err != nil {
+	if err := repo.WriteSummary(t.Context(), l.repo.Documents(), s); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -89,7 +87,7 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 	remove := func(from, to int) change {
 		return func(t *testing.T, l *longLog) { l.removeSegments(t, l.segments[from:to]...) }
 	}
-	forged := func(f func(*summary.Summary)) change {
+	forged := func(f func(*repo.Summary)) change {
 		return func(t *testing.T, l *longLog) { l.forgeSummary(t, f) }
 	}
 	const ignored, exact, misleadsList = "ignored", "exact", "misleads the list"
@@ -98,9 +96,9 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 		change     change
 	}{
 		{"fresh", exact, remove(0, 0)},
-		{"missing", ignored, func(_ *testing.T, l *longLog) { os.Remove(l.file(summary.Key)) }},
-		{"garbage", ignored, func(t *testing.T, l *longLog) { repotest.PutRaw(t, l.repo.Store(), summary.Key, []byte("{")) }},
-		{"old", ignored, forged(func(s *summary.Summary) { s.Listed = s.Listed.AddDate(0, 0, -3) })},
+		{"missing", ignored, func(_ *testing.T, l *longLog) { os.Remove(l.file(repo.SummaryKey)) }},
+		{"garbage", ignored, func(t *testing.T, l *longLog) { repotest.PutRaw(t, l.repo.Store(), repo.SummaryKey, []byte("{")) }},
+		{"old", ignored, forged(func(s *repo.Summary) { s.Listed = s.Listed.AddDate(0, 0, -3) })},
 		{"pruned", exact, remove(0, 49)},
 		{"a day deleted", exact, remove(199, 239)},
 		{"the end of a day deleted", ignored, remove(230, 239)},
@@ -112,17 +110,17 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 			(&longLog{rig: l.rig, began: l.began.AddDate(0, 0, -5)}).record(t, 1202, 1203, "plain")
 		}},
 		{"covers a new deleted segment", ignored, func(t *testing.T, l *longLog) {
-			all := summary.RunsOf(l.folded(t).Segments, nil, fold.Every)
-			l.forgeSummary(t, func(s *summary.Summary) { s.Runs = all })
+			all := repo.SegmentRunsOf(l.folded(t).Segments, nil, repo.EveryFold)
+			l.forgeSummary(t, func(s *repo.Summary) { s.Runs = all })
 			remove(570, 571)(t, l)
 		}},
-		{"invents a revision", exact, forged(func(s *summary.Summary) {
+		{"invents a revision", exact, forged(func(s *repo.Summary) {
 			r := s.Runs[0]
 			key := object.SegmentKey(r[3].Timeline, r[3].First+1, 5e9, r[3].ID, false)
-			s.Runs = summary.Runs{r[:3], {r[3], {Key: key, Size: 6e9}, r[5]}}
+			s.Runs = repo.SegmentRuns{r[:3], {r[3], {Key: key, Size: 6e9}, r[5]}}
 		})},
-		{"out of order", ignored, forged(func(s *summary.Summary) { s.Runs = append(s.Runs, s.Runs...) })},
-		{"huge count", ignored, forged(func(s *summary.Summary) { s.Runs[0][1].Fold.Summarized = 1 << 50 })},
+		{"out of order", ignored, forged(func(s *repo.Summary) { s.Runs = append(s.Runs, s.Runs...) })},
+		{"huge count", ignored, forged(func(s *repo.Summary) { s.Runs[0][1].Fold.Summarized = 1 << 50 })},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := l.linkedCopy(t)
@@ -161,7 +159,7 @@ func (l *longLog) testVerifyPastSummary(t *testing.T) {
 	for _, f := range res.Segments {
 		decided += f.Segments
 	}
-	if believed := fold.Count(l.recent(t).Segments...); believed != 600 || decided != 599 {
+	if believed := repo.CountSegments(l.recent(t).Segments...); believed != 600 || decided != 599 {
 		t.Errorf("%d segments by the summary and %d for a prune, want 600 and 599", believed, decided)
 	}
 	if got := fmt.Sprint(must(verify.Run(t.Context(), o)).Problems()); !strings.Contains(got, "442 to 443 are in no segment") {
@@ -177,7 +175,7 @@ func (l *longLog) testObserver(t *testing.T) {
 	var o repo.Observer
 	expect := func(what string, maxAge time.Duration, want int) {
 		t.Helper()
-		if got := fold.Count(must(o.View(t.Context(), l.repo, maxAge)).Catalog.Segments...); got != want {
+		if got := repo.CountSegments(must(o.View(t.Context(), l.repo, maxAge)).Catalog.Segments...); got != want {
 			t.Errorf("%s: %d segments, want %d", what, got, want)
 		}
 	}
@@ -198,7 +196,7 @@ func (l *longLog) testObserver(t *testing.T) {
 	}
 	expect("found by a verification", time.Hour, 579)
 	l.removeSegments(t, l.segments[300])
-	os.Remove(l.file(summary.Key))
+	os.Remove(l.file(repo.SummaryKey))
 	expect("summary deleted", time.Hour, 578)
 	if l.recent(t).Summarized(added.Timeline) == 0 {
 		t.Error("the summary was not stored again")

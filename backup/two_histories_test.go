@@ -13,8 +13,7 @@ import (
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/verify"
@@ -23,7 +22,7 @@ import (
 
 // forkedLog has snapshots at the revisions 2 and 5, and a log up to 7 that has another value at one revision.
 // The second snapshot is taken when the log is at takenAt.
-func forkedLog(t *testing.T, other, takenAt object.Revision) (l *longLog, first, second *manifest.Manifest) {
+func forkedLog(t *testing.T, other, takenAt object.Revision) (l *longLog, first, second *object.Manifest) {
 	l = &longLog{rig: newRig(t), began: time.Now().UTC().Add(-5 * time.Hour)}
 	content, info := snapshotFile(t, 1)
 	first = l.add(t, content, info, l.timeOf(2), false)
@@ -47,7 +46,7 @@ func (l *longLog) readEveryWay(t *testing.T, p point.Point) map[string]error {
 	_, got["export"] = Export(ctx, ExportOptions{Repo: l.repo, Point: p, To: t.TempDir() + "/db"})
 	view := must(OpenView(ctx, locate().Snapshot, ViewOptions{Repo: l.repo, Scratch: t.TempDir()}))
 	defer view.Close()
-	for _, err := range view.Get(ctx, locate(), keys.Prefix("")) {
+	for _, err := range view.Get(ctx, locate(), query.Prefix("")) {
 		got["keys"] = err
 	}
 	if p == (point.Point{}) {
@@ -125,7 +124,7 @@ func TestVerifyLostKeys(t *testing.T) {
 // TestTimeBeforeSnapshot: a snapshot has the revision of a time, but the users of a later one.
 func TestTimeBeforeSnapshot(t *testing.T) {
 	l, first, second := forkedLog(t, 0, 5)
-	want := func(after time.Duration, m *manifest.Manifest, notes int) {
+	want := func(after time.Duration, m *object.Manifest, notes int) {
 		t.Helper()
 		got := must(point.Locate(t.Context(), l.repo, point.Point{Time: l.timeOf(5).Add(after)},
 			point.Options{}))

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
 )
 
@@ -47,7 +47,7 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
 		return nil, fmt.Errorf("%w: they are in a snapshot", errUncounted)
 	}
 	touched := map[string]fate{}
-	for c, err := range History(ctx, span, keys.Prefix(""), o) {
+	for c, err := range History(ctx, span, query.Prefix(""), o) {
 		if err != nil {
 			return nil, err
 		}

@@ -8,11 +8,10 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
@@ -64,7 +63,7 @@ func TestUnreadableObjects(t *testing.T) {
 	first := create(t, o)
 	recordUntil(t, o, func() { write("recorded") }, first.Database.Revision+10)
 	verify(true)
-	if err := o.Repo.Marks().PutDaemon(t.Context(), marks.Daemon{Host: "m1", At: time.Now()}); err != nil {
+	if err := o.Repo.Marks().PutDaemon(t.Context(), coord.Daemon{Host: "m1", At: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
 	prefix := strings.TrimPrefix(s3.URL(), "s3://"+s3.Bucket+"/") + "/"
@@ -88,7 +87,7 @@ func TestUnreadableObjects(t *testing.T) {
 		documents = append(documents, "main/"+object.ManifestKey(line, far, id),
 			"main/"+object.DataKey(line, far, id, true))
 	}
-	future, err := sealed.Seal("snapshot", 99, map[string]string{"of": "tomorrow"})
+	future, err := object.Seal("snapshot", 99, map[string]string{"of": "tomorrow"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,8 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/verify"
@@ -20,7 +19,7 @@ import (
 )
 
 // booted stands for a scratch etcd that finds no problem. Its findings are tested elsewhere.
-func booted(context.Context, string, *manifest.Manifest) (float64, error) { return 0.1, nil }
+func booted(context.Context, string, *object.Manifest) (float64, error) { return 0.1, nil }
 
 func (r *logged) verify(t *testing.T, o verify.Options) (*verify.Report, verify.ChangesVerdict) {
 	t.Helper()
@@ -40,7 +39,7 @@ func (r *logged) deep(t *testing.T) (*verify.Report, verify.ChangesVerdict) {
 	return r.verify(t, verify.Options{All: true, Identities: []age.Identity{r.id}, Boot: booted})
 }
 
-func (r *logged) marked(t *testing.T) []marks.VerifiedRange {
+func (r *logged) marked(t *testing.T) []coord.VerifiedRange {
 	t.Helper()
 	marked, err := r.repo.Marks().VerifiedRanges(t.Context(), r.timeline)
 	if err != nil {
@@ -50,10 +49,10 @@ func (r *logged) marked(t *testing.T) []marks.VerifiedRange {
 }
 
 // at returns the marks of a revision.
-func at(marked []marks.VerifiedRange, rev object.Revision) marks.VerifiedRange {
-	i := slices.IndexFunc(marked, func(m marks.VerifiedRange) bool { return m.First <= rev && rev <= m.Last })
+func at(marked []coord.VerifiedRange, rev object.Revision) coord.VerifiedRange {
+	i := slices.IndexFunc(marked, func(m coord.VerifiedRange) bool { return m.First <= rev && rev <= m.Last })
 	if i < 0 {
-		return marks.VerifiedRange{}
+		return coord.VerifiedRange{}
 	}
 	return marked[i]
 }
@@ -81,11 +80,11 @@ func TestVerifyChanges(t *testing.T) {
 	t.Run("without an identity", func(t *testing.T) {
 		r := r.copy(t)
 		rep, v := r.verify(t, verify.Options{All: true})
-		if !rep.OK || v.Level != marks.LevelBytes || v.Result != verify.ResultBytes ||
+		if !rep.OK || v.Level != coord.LevelBytes || v.Result != verify.ResultBytes ||
 			rep.Backups[0].Result != verify.ResultBytes || v.Segments != len(segs) {
 			t.Errorf("%+v", rep)
 		}
-		if m := at(r.marked(t), r.last); m.Level != marks.LevelBytes {
+		if m := at(r.marked(t), r.last); m.Level != coord.LevelBytes {
 			t.Errorf("the mark: %+v", m)
 		}
 	})
@@ -122,7 +121,7 @@ func TestVerifyChangesVersions(t *testing.T) {
 func (r *logged) true(t *testing.T) {
 	rep, v := r.deep(t)
 	// Three of the member, and the second backup's own one, to which the first backup leads.
-	if !rep.OK || v.Proofs != 4 || v.Level != marks.LevelContent || len(v.Findings) != 0 || v.Last != r.last {
+	if !rep.OK || v.Proofs != 4 || v.Level != coord.LevelContent || len(v.Findings) != 0 || v.Last != r.last {
 		t.Errorf("%+v", v)
 	}
 	// No hash covers the last revision, and the verdict does not claim that.
@@ -134,15 +133,15 @@ func (r *logged) true(t *testing.T) {
 	marked := r.marked(t)
 	compacted := r.second.Database.CompactRevision
 	for rev, want := range map[object.Revision]string{
-		r.first.Database.Revision + 1: marks.LevelProven, compacted + 1: marks.LevelProven,
-		r.last - 1: marks.LevelProven, r.last: marks.LevelContent,
+		r.first.Database.Revision + 1: coord.LevelProven, compacted + 1: coord.LevelProven,
+		r.last - 1: coord.LevelProven, r.last: coord.LevelContent,
 	} {
 		if m := at(marked, rev); m.Level != want || !m.OK || m.Host != "h" {
 			t.Errorf("revision %d: %+v, want %s; all: %+v", rev, m, want, marked)
 		}
 	}
 	// The member's compact revision at its second hash is known from the databases that match it.
-	if m := at(marked, proofs[0].Revision+1); m.Level != marks.LevelRebuilt {
+	if m := at(marked, proofs[0].Revision+1); m.Level != coord.LevelRebuilt {
 		t.Errorf("revision %d: %+v", proofs[0].Revision+1, m)
 	}
 	if c, err := r.repo.Catalog(t.Context()); err != nil ||
@@ -151,12 +150,12 @@ func (r *logged) true(t *testing.T) {
 	}
 	// A weaker verification later does not remove the proof.
 	r.verify(t, verify.Options{All: true})
-	if m := at(r.marked(t), r.last-1); m.Level != marks.LevelProven {
+	if m := at(r.marked(t), r.last-1); m.Level != coord.LevelProven {
 		t.Errorf("after a verification of the bytes: %+v", m)
 	}
 }
 
-func (r *logged) proofs(t *testing.T) (in []object.Segment, all []changes.Proof) {
+func (r *logged) proofs(t *testing.T) (in []object.Segment, all []changelog.Proof) {
 	t.Helper()
 	for _, s := range r.segments(t) {
 		_, _, proofs := r.events(t, s)
@@ -194,7 +193,7 @@ func (r *logged) lie(t *testing.T) {
 		rep, v := r.verify(t, verify.Options{All: true, Identities: []age.Identity{r.id}})
 		damaged := func(f verify.ChangesFinding) bool { return f.Cause != verify.CauseTwoHistories }
 		if len(rep.Problems()) != len(v.Findings) || slices.ContainsFunc(v.Findings, damaged) ||
-			v.Level != marks.LevelContent {
+			v.Level != coord.LevelContent {
 			t.Errorf("its checksums should be valid: %+v", v)
 		}
 		rep, v = r.deep(t)
@@ -242,7 +241,7 @@ func (r *logged) missing(t *testing.T) {
 	if err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	rec.Gaps = []marks.RecordedGap{{From: gone.First, To: gone.Last, Reason: "of a test"}}
+	rec.Gaps = []coord.RecordedGap{{From: gone.First, To: gone.Last, Reason: "of a test"}}
 	if err := r.repo.Marks().PutRecorded(t.Context(), rec); err != nil {
 		t.Fatal(err)
 	}

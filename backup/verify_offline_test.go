@@ -7,13 +7,12 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 )
 
@@ -27,7 +26,7 @@ func TestVerifyOffline(t *testing.T) {
 }
 
 // compacted makes a snapshot offline, and removes the streamed one that would reveal the difference.
-func (r *logged) compacted(t *testing.T, p point.Point) *manifest.Manifest {
+func (r *logged) compacted(t *testing.T, p point.Point) *object.Manifest {
 	t.Helper()
 	c, err := r.repo.Catalog(t.Context())
 	if err != nil {
@@ -55,12 +54,12 @@ func (r *logged) compacted(t *testing.T, p point.Point) *manifest.Manifest {
 // rewrite changes a value after `from`, which only a hash can reveal. It drops the proofs in each segment for
 // which `keep` returns false.
 func (r *logged) rewrite(t *testing.T, from object.Revision,
-	keep func(changes.Proof) bool,
+	keep func(changelog.Proof) bool,
 ) (lie object.Revision) {
 	t.Helper()
 	for _, s := range r.segments(t) {
 		h, events, proofs := r.events(t, s)
-		proofs = slices.DeleteFunc(proofs, func(p changes.Proof) bool { return !keep(p) })
+		proofs = slices.DeleteFunc(proofs, func(p changelog.Proof) bool { return !keep(p) })
 		for i, ev := range events {
 			if lie == 0 && from > 0 && ev.Revision > from && !ev.Tombstone {
 				kv, _ := revision.ParseKeyValue(ev.Value)
@@ -77,17 +76,17 @@ func (r *logged) rewrite(t *testing.T, from object.Revision,
 	return lie
 }
 
-func none(changes.Proof) bool { return false }
+func none(changelog.Proof) bool { return false }
 
 func (r *logged) noWitness(t *testing.T) {
 	lie := r.rewrite(t, r.first.Database.Revision, none)
 	m := r.compacted(t, point.Point{})
 	rep, v := r.deep(t)
-	if !rep.OK || v.Proofs != 0 || v.Level != marks.LevelContent || m.MadeFrom == nil ||
+	if !rep.OK || v.Proofs != 0 || v.Level != coord.LevelContent || m.MadeFrom == nil ||
 		m.MadeFrom.Proof != nil {
 		t.Errorf("%+v", v)
 	}
-	if mark := at(r.marked(t), lie); mark.Level != marks.LevelContent {
+	if mark := at(r.marked(t), lie); mark.Level != coord.LevelContent {
 		t.Errorf("revision %d, which is false, is marked %+v", lie, mark)
 	}
 	if v.Checked() != "content" {
@@ -103,8 +102,8 @@ func (r *logged) membersWord(t *testing.T) {
 		t.Fatalf("made from %+v", m.MadeFrom)
 	}
 	rep, v := r.deep(t)
-	if !rep.OK || v.Proofs != 1 || at(r.marked(t), p.Revision).Level != marks.LevelProven ||
-		at(r.marked(t), r.last).Level != marks.LevelContent {
+	if !rep.OK || v.Proofs != 1 || at(r.marked(t), p.Revision).Level != coord.LevelProven ||
+		at(r.marked(t), r.last).Level != coord.LevelContent {
 		t.Errorf("%+v", v)
 	}
 }
@@ -115,7 +114,7 @@ func (r *logged) lieWithin(t *testing.T) {
 	_, proofs := r.proofs(t)
 	newest := proofs[len(proofs)-1]
 	lie := r.rewrite(t, r.second.Database.Revision,
-		func(p changes.Proof) bool { return p.Revision == newest.Revision })
+		func(p changelog.Proof) bool { return p.Revision == newest.Revision })
 	r.compacted(t, point.Point{Revision: (lie + newest.Revision) / 2})
 	rep, v := r.deep(t)
 	if rep.OK || len(v.Findings) != 1 || v.Findings[0].First > lie || v.Findings[0].Last < lie {

@@ -11,29 +11,29 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/repotest"
 )
 
 // TestVerifyComparesEveryField checks that an intact manifest that contradicts its database is found, with
 // the name of the field.
 func TestVerifyComparesEveryField(t *testing.T) {
 	content, info := snapshotFile(t, 5)
-	for field, change := range map[string]func(*manifest.Database){
-		"compact_revision": func(d *manifest.Database) { d.CompactRevision = 1 },
-		"keys":             func(d *manifest.Database) { d.Keys++ },
-		"hash_kv":          func(d *manifest.Database) { d.HashKV++ },
-		"leases":           func(d *manifest.Database) { d.Leases++ },
-		"auth_revision":    func(d *manifest.Database) { d.AuthRevision++ },
-		"auth_enabled":     func(d *manifest.Database) { d.AuthEnabled = true },
-		"alarms":           func(d *manifest.Database) { d.Alarms = []string{"NOSPACE"} },
-		"storage_version":  func(d *manifest.Database) { d.StorageVersion = "9.9.0" },
-		"SHA-256":          func(d *manifest.Database) { d.SHA256[0]++ },
+	for field, change := range map[string]func(*object.Database){
+		"compact_revision": func(d *object.Database) { d.CompactRevision = 1 },
+		"keys":             func(d *object.Database) { d.Keys++ },
+		"hash_kv":          func(d *object.Database) { d.HashKV++ },
+		"leases":           func(d *object.Database) { d.Leases++ },
+		"auth_revision":    func(d *object.Database) { d.AuthRevision++ },
+		"auth_enabled":     func(d *object.Database) { d.AuthEnabled = true },
+		"alarms":           func(d *object.Database) { d.Alarms = []string{"NOSPACE"} },
+		"storage_version":  func(d *object.Database) { d.StorageVersion = "9.9.0" },
+		"SHA-256":          func(d *object.Database) { d.SHA256[0]++ },
 	} {
 		r := newRig(t)
 		m, object := r.sealed(t, content, info, time.Now(), false)
@@ -60,7 +60,7 @@ func TestVerifyMarks(t *testing.T) {
 		t.Fatalf("%+v, %v", rep, err)
 	}
 	v, ok, err := r.repo.Marks().Verification(t.Context(), m.ID)
-	if err != nil || !ok || !v.OK || v.Level != marks.LevelDatabase || v.Host != "h" {
+	if err != nil || !ok || !v.OK || v.Level != coord.LevelDatabase || v.Host != "h" {
 		t.Errorf("the mark: %+v, %v, %v", v, ok, err)
 	}
 	if o.Repo, err = repotest.TrustingAnybody(repo.Open(t.Context(), readOnly{r.st}, "main")); err != nil {
@@ -161,7 +161,7 @@ func TestVerifyDeep(t *testing.T) {
 	content, info := snapshotFile(t, 5)
 	r.add(t, content, info, time.Now(), true)
 	o := verify.Options{Repo: r.repo, Identities: []age.Identity{r.id}, Scratch: t.TempDir()}
-	o.Boot = func(_ context.Context, file string, m *manifest.Manifest) (float64, error) {
+	o.Boot = func(_ context.Context, file string, m *object.Manifest) (float64, error) {
 		st, err := os.Stat(file)
 		if err != nil || st.Size() != m.ContentSize() || st.Mode().Perm() != 0o600 {
 			t.Errorf("the file: %v, %v", st, err)
@@ -169,11 +169,11 @@ func TestVerifyDeep(t *testing.T) {
 		return 1.5, nil
 	}
 	rep, err := verify.Run(t.Context(), o)
-	if err != nil || !rep.OK || rep.Backups[0].Level != marks.LevelDeep ||
+	if err != nil || !rep.OK || rep.Backups[0].Level != coord.LevelDeep ||
 		rep.Backups[0].RestoreSeconds != 1.5 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	o.Boot = func(context.Context, string, *manifest.Manifest) (float64, error) {
+	o.Boot = func(context.Context, string, *object.Manifest) (float64, error) {
 		return 0, errors.New("it serves other keys")
 	}
 	rep, err = verify.Run(t.Context(), o)

@@ -13,13 +13,11 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
@@ -59,11 +57,11 @@ type View struct {
 }
 
 // OpenView fetches a snapshot and checks every byte. The caller must close the view.
-func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View, err error) {
+func OpenView(ctx context.Context, m *object.Manifest, o ViewOptions) (_ *View, err error) {
 	if err := (&point.Located{Snapshot: m}).NeedIdentity(o.Identities); err != nil {
 		return nil, err
 	}
-	s, err := scratch.New(o.Scratch, m.ContentSize())
+	s, err := rebuild.NewScratchDir(o.Scratch, m.ContentSize())
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +97,7 @@ func wantingSnapshot(ctx context.Context, err error, how string) error {
 }
 
 // fetchSnapshot writes a snapshot to f: from the standby if possible, else from the store.
-func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f *os.File) error {
+func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *object.Manifest, f *os.File) error {
 	if o.Standby != "" {
 		err := standby.Snapshot(ctx, o.Standby, m, f, o.Progress)
 		if err == nil {
@@ -119,12 +117,12 @@ func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f
 		note(fmt.Sprintf("backup %s read from the standby's cache", m.ID))
 		return nil
 	}
-	return scratch.Fetch(ctx, o.Repo, m, f, o.Identities, o.Progress.Stage("fetch", m.Object.Size), false)
+	return rebuild.FetchSnapshot(ctx, o.Repo, m, f, o.Identities, o.Progress.Stage("fetch", m.Object.Size), false)
 }
 
 // Get returns the keys of a range at a restore point that begins with the view's snapshot, in order. A
 // KeyValue is valid until the next one. The iteration ends after an error.
-func (v *View) Get(ctx context.Context, l *point.Located, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+func (v *View) Get(ctx context.Context, l *point.Located, r query.Range) iter.Seq2[revision.KeyValue, error] {
 	return func(yield func(revision.KeyValue, error) bool) {
 		o := v.options
 		err := l.NeedIdentity(o.Identities)
@@ -140,11 +138,11 @@ func (v *View) Get(ctx context.Context, l *point.Located, r keys.Range) iter.Seq
 			return
 		}
 		o.tell(l.Notes[told:])
-		p := keys.Point{
+		p := query.Point{
 			File: v.file, Segments: rebuild.FromRepo(o.Repo, l.Segments, o.Identities),
 			Revision: l.Revision,
 		}
-		for kv, err := range keys.Get(ctx, p, r) {
+		for kv, err := range query.Get(ctx, p, r) {
 			if !yield(kv, l.Explain(ctx, err)) {
 				return
 			}
@@ -157,16 +155,16 @@ func (v *View) Close() error { return v.file.Close() }
 
 // History returns the changes of a range of keys in a span, oldest first. They can be trusted only if the
 // iteration ends without an error. A Change is valid until the next one.
-func History(ctx context.Context, s *point.Span, r keys.Range, o ViewOptions) iter.Seq2[keys.Change, error] {
+func History(ctx context.Context, s *point.Span, r query.Range, o ViewOptions) iter.Seq2[query.Change, error] {
 	return (&View{options: o}).History(ctx, s, r)
 }
 
 // History is like the function History, but does not fetch the view's snapshot again.
-func (v *View) History(ctx context.Context, s *point.Span, r keys.Range) iter.Seq2[keys.Change, error] {
-	return func(yield func(keys.Change, error) bool) {
+func (v *View) History(ctx context.Context, s *point.Span, r query.Range) iter.Seq2[query.Change, error] {
+	return func(yield func(query.Change, error) bool) {
 		err := v.readHistory(ctx, s, r, yield)
 		if err != nil && !errors.Is(err, errStopped) {
-			yield(keys.Change{}, err)
+			yield(query.Change{}, err)
 		}
 	}
 }
@@ -174,8 +172,8 @@ func (v *View) History(ctx context.Context, s *point.Span, r keys.Range) iter.Se
 // errStopped is returned if the caller ended the iteration.
 var errStopped = errors.New("stopped")
 
-func (v *View) readHistory(ctx context.Context, s *point.Span, r keys.Range,
-	yield func(keys.Change, error) bool,
+func (v *View) readHistory(ctx context.Context, s *point.Span, r query.Range,
+	yield func(query.Change, error) bool,
 ) (err error) {
 	o := v.options
 	notes, err := s.Settle(ctx)
@@ -183,7 +181,7 @@ func (v *View) readHistory(ctx context.Context, s *point.Span, r keys.Range,
 		return err
 	}
 	o.tell(notes)
-	h := keys.HistoryOptions{
+	h := query.HistoryOptions{
 		First: s.First, Last: s.Last, Segments: rebuild.FromRepo(o.Repo, s.Segments, o.Identities),
 		When: s.Seen(),
 	}
@@ -196,7 +194,7 @@ func (v *View) readHistory(ctx context.Context, s *point.Span, r keys.Range,
 		}
 		h.File = v.file
 	}
-	for c, err := range keys.History(ctx, h, r) {
+	for c, err := range query.History(ctx, h, r) {
 		if err != nil {
 			return point.WantingSegment(ctx, err)
 		}

@@ -14,8 +14,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
@@ -60,7 +59,7 @@ func TestView(t *testing.T) {
 	empty("while it is open")
 	l := &point.Located{Timeline: m.Timeline, Revision: m.Database.Revision, Snapshot: m}
 	n := 0
-	for kv, err := range v.Get(t.Context(), l, keys.Prefix("/registry/pods/")) {
+	for kv, err := range v.Get(t.Context(), l, query.Prefix("/registry/pods/")) {
 		if err != nil || !strings.HasPrefix(string(kv.Value), "plain-value-") {
 			t.Errorf("%s: %q, %v", kv.Key, kv.Value, err)
 		}
@@ -97,7 +96,7 @@ func TestView(t *testing.T) {
 }
 
 // named stores a backup with a revision in its name: LocateSpan reads only names and manifests.
-func (r *rig) named(t *testing.T, content []byte, rev, compact object.Revision) *manifest.Manifest {
+func (r *rig) named(t *testing.T, content []byte, rev, compact object.Revision) *object.Manifest {
 	t.Helper()
 	info := dbfile.Info{Revision: rev, CompactRevision: compact, Size: int64(len(content) - sha256.Size)}
 	m, obj := r.sealed(t, content, info, time.Now(), false)
@@ -137,7 +136,7 @@ func TestLocateSpan(t *testing.T) {
 	for _, c := range []struct {
 		since, until    object.Revision
 		last            object.Revision
-		snapshot        *manifest.Manifest
+		snapshot        *object.Manifest
 		segments        int
 		first, complete object.Revision
 	}{

@@ -6,10 +6,9 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
-	"etcd-steward/membership/step"
 )
 
 // NewID is the ID in a simulation of a member that has none yet. Real ones are hashes.
@@ -56,24 +55,24 @@ func (d *draft) certify(n Newcomer) {
 	if !d.origin.Signs {
 		return
 	}
-	d.step(plan.Step{Action: step.RequestCertificates, Party: n.Name, Text: "request missing certificates"})
+	d.step(plan.Step{Action: ActionRequestCertificates, Party: n.Name, Text: "request missing certificates"})
 	d.step(plan.Step{
-		Action: step.SignCertificates, Party: Operator, Text: "sign the requests, if any",
-		After: []string{step.RequestCertificates},
+		Action: ActionSignCertificates, Party: Operator, Text: "sign the requests, if any",
+		After: []string{ActionRequestCertificates},
 	})
 	d.step(plan.Step{
-		Action: step.InstallCertificates, Party: n.Name, Text: "install the signed certificates, if any",
-		After: []string{step.SignCertificates},
+		Action: ActionInstallCertificates, Party: n.Name, Text: "install the signed certificates, if any",
+		After: []string{ActionSignCertificates},
 	})
 }
 
 // check precedes all changes of the cluster.
 func (d *draft) check(n Newcomer) {
 	d.step(plan.Step{
-		Action: step.CheckMachine, Party: n.Name,
+		Action: ActionCheckMachine, Party: n.Name,
 		Text: "check this machine: data, ports, certificates, clock, disk",
 	})
-	d.backup(step.CheckMachine)
+	d.backup(ActionCheckMachine)
 }
 
 // join adds the new member to the cluster, as an addition and a replacement do. id is its ID in the
@@ -85,31 +84,31 @@ func (d *draft) join(n Newcomer, id uint64) {
 	if n.Voter {
 		kind, as = quorum.AddVoter, "a voter"
 	}
-	add := plan.Step{Action: step.AddMember, Party: Operator, Text: fmt.Sprintf("add %s as %s", n.Name, as)}
+	add := plan.Step{Action: ActionAddMember, Party: Operator, Text: fmt.Sprintf("add %s as %s", n.Name, as)}
 	if id == NewID {
 		d.step(add, quorum.Step{Kind: kind, ID: id})
 	} else {
 		d.step(add) // it was added before
 	}
 	d.step(plan.Step{
-		Action: step.Configure, Party: n.Name, Text: "write etcd's configuration" + alike(like),
-		After: []string{step.AddMember},
+		Action: ActionConfigure, Party: n.Name, Text: "write etcd's configuration" + alike(like),
+		After: []string{ActionAddMember},
 	})
-	d.step(plan.Step{Action: step.Start, Party: n.Name, Text: "start etcd"})
+	d.step(plan.Step{Action: ActionStart, Party: n.Name, Text: "start etcd"})
 	d.step(plan.Step{
-		Action: step.WaitStarted, Party: n.Name,
+		Action: ActionWaitStarted, Party: n.Name,
 		Text: "wait until etcd has started and answers",
 	},
 		quorum.Step{Kind: quorum.Start, ID: id, Name: n.Name})
 	if n.Voter {
-		d.verify(step.WaitStarted)
+		d.verify(ActionWaitStarted)
 	} else {
-		d.promote(n.Name, id, step.WaitStarted)
+		d.promote(n.Name, id, ActionWaitStarted)
 	}
 }
 
 // alike returns what a machine without configuration gets: people see it on both machines before they agree.
-func alike(t *setup.Template) string {
+func alike(t *control.Template) string {
 	switch {
 	case t == nil:
 		return ""

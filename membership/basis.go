@@ -9,9 +9,9 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/uptime"
+	"etcd-steward/internal/platform"
 )
 
 // Basis is the cluster from which a plan was made, and what the plan changes. Any other change makes the plan
@@ -30,11 +30,11 @@ type Basis struct {
 
 	// Silent is when the member that the plan removes was seen to be unreachable from every member; nil if it
 	// was not.
-	Silent *uptime.Moment `json:"silent,omitempty"`
+	Silent *platform.Moment `json:"silent,omitempty"`
 
 	// Like is the etcd of the machine on which the plan was made: a new one without configuration resembles
 	// it.
-	Like *setup.Template `json:"like,omitempty"`
+	Like *control.Template `json:"like,omitempty"`
 }
 
 // Newcomer is the new member.

@@ -11,7 +11,6 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/quorum"
@@ -126,7 +125,7 @@ func (c *Cluster) CheckLeader() error {
 	if c.Leader != 0 {
 		return nil
 	}
-	return gate.Refuse(Origin{View: &probe.View{}}.hint(c, noLeader), noLeader)
+	return Refuse(Origin{View: &probe.View{}}.hint(c, noLeader), noLeader)
 }
 
 // Term returns the raft term in which the members follow their leader; 0 without a leader.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
@@ -24,9 +23,9 @@ type draft struct {
 }
 
 // draft begins a plan, unless a precondition of the change, or one of more, refuses it.
-func (o Origin) draft(c *Cluster, kind, title string, s scope, more ...gate.Gate) (*draft, error) {
-	warnings, err := gate.Pass(append(c.gates(s, o.LedSince), more...), o.Force,
-		func(g gate.Gate) hint.Text { return o.hint(c, g) })
+func (o Origin) draft(c *Cluster, kind, title string, s scope, more ...Gate) (*draft, error) {
+	warnings, err := PassGates(append(c.gates(s, o.LedSince), more...), o.Force,
+		func(g Gate) hint.Text { return o.hint(c, g) })
 	if err != nil {
 		return nil, err
 	}

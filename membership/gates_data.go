@@ -3,27 +3,25 @@ package membership
 import (
 	"slices"
 
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 )
 
 // sides returns how the voters that answer stand to each other.
-func (c *Cluster) sides() sides.Cluster {
+func (c *Cluster) sides() probe.Grouping {
 	var answers []*probe.Answer
 	for _, m := range c.Members {
 		if m.Answer != nil && !m.Learner {
 			answers = append(answers, m.Answer)
 		}
 	}
-	return sides.Among(answers)
+	return probe.SidesAmong(answers)
 }
 
 // dataGates wants no alarm and equal data, unless the change is their repair: the member that leaves differs,
 // or cannot be asked. It does not matter whom the alarm CORRUPT names, since etcd blames whoever differs from
 // the leader.
-func (c *Cluster) dataGates(leaves ID) []gate.Gate {
+func (c *Cluster) dataGates(leaves ID) []Gate {
 	staying := c.Gates(leaves)
 	all := c.sides()
 	m, known := c.Member(leaves)
@@ -31,21 +29,21 @@ func (c *Cluster) dataGates(leaves ID) []gate.Gate {
 	if !repairs {
 		return slices.Concat(staying.Alarms(), staying.SameData(false))
 	}
-	gates := slices.DeleteFunc(staying.Alarms(), func(g gate.Gate) bool {
-		return g.Fix == gate.ReplaceMember
+	gates := slices.DeleteFunc(staying.Alarms(), func(g Gate) bool {
+		return g.Fix == FixReplaceMember
 	})
 	differing := staying.SameData(false)
 	if len(differing) == 0 || all.IsTied() && m.Answer == nil {
 		return append(gates, differing...)
 	}
 	// Further members differ, and are replaced later. The new one will get the leader's data.
-	kept := all.Speaker(func(s sides.Side) bool { return s.Has(uint64(leaves)) })
+	kept := all.Speaker(func(s probe.Side) bool { return s.Has(uint64(leaves)) })
 	if kept.Has(uint64(c.Leader)) {
 		return gates
 	}
 	leader, _ := c.Member(c.Leader)
 	next, _ := c.Member(ID(kept[0].MemberID))
-	return append(gates, gate.Gate{
+	return append(gates, Gate{
 		Rule:     "the leader has the data that a new member is to get",
 		Evidence: leader.Short() + " differs from " + next.Short(),
 		Safe:     c.moveLeader(next).String(),
@@ -62,7 +60,7 @@ func (a *Advice) leadFirst(leaves uint64) hint.Text {
 		return hint.Text{}
 	}
 	all := a.cluster.sides()
-	kept := all.Speaker(func(s sides.Side) bool { return s.Has(leaves) })
+	kept := all.Speaker(func(s probe.Side) bool { return s.Has(leaves) })
 	if !all.IsSplit() || a.cluster.Leader == 0 || kept.Has(uint64(a.cluster.Leader)) ||
 		!all.Suspects().Has(leaves) || len(a.cluster.Gates(ID(leaves)).SameData(false)) == 0 {
 		return hint.Text{}

@@ -1,9 +1,3 @@
-// Package membership plans changes of the members of an etcd cluster: add, promote, remove, replace, update.
-// Package membership/act executes the plans.
-//
-// Planning is pure. A change is planned only if its preconditions are met (internal/gate) and every step was
-// simulated with the rules of the running servers (membership/quorum). A refusal names the rule, the evidence
-// and what would make the change safe. A plan becomes outdated when anything else changes the cluster.
 package membership
 
 import (

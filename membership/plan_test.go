@@ -15,7 +15,6 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/quorum"
-	"etcd-steward/membership/step"
 )
 
 // shape is a cluster as a test wants it.
@@ -150,19 +149,19 @@ func walk(t *testing.T, s shape, p *plan.Plan) error {
 	const added = ID(1)
 	for _, x := range p.Order() {
 		switch x.Action {
-		case step.AddMember:
+		case ActionAddMember:
 			members[added] = &member{voter: b.Adds.Voter}
-		case step.WaitStarted:
+		case ActionWaitStarted:
 			members[added].up = true
-		case step.Promote:
+		case ActionPromote:
 			if b.Adds != nil {
 				members[added].voter = true
 			} else {
 				members[b.Promotes].voter = true
 			}
-		case step.RemoveMember:
+		case ActionRemoveMember:
 			delete(members, b.Removes)
-		case step.StopReplaced:
+		case ActionStopReplaced:
 			members[b.Removes].up = false
 		}
 		voters, up := 0, 0

@@ -3,7 +3,6 @@ package membership
 import (
 	"cmp"
 
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 )
@@ -15,7 +14,7 @@ func (o Origin) Promote(who string) (p plan.Plan, err error) {
 		return p, err
 	}
 	if !m.Learner {
-		return p, gate.Refuse(hint.F("nothing to do: {steward member list}"), gate.Gate{
+		return p, Refuse(hint.F("nothing to do: {steward member list}"), Gate{
 			Rule: "only a learner is promoted", Evidence: m.String() + " is a voter already",
 		})
 	}

@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"regexp"
 
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
-	"etcd-steward/membership/step"
 )
 
 // partyForm is what internal/plan accepts as the name of a party. Members choose their names freely.
@@ -38,7 +36,7 @@ func (o Origin) Remove(who string) (p plan.Plan, err error) {
 		d.moveLeader(m.Spec)
 	}
 	d.step(plan.Step{
-		Action: step.Repoint, Party: Operator,
+		Action: ActionRepoint, Party: Operator,
 		Text: "point this machine's API server to the other members, if it names that one",
 	})
 	d.remove(m, true)
@@ -47,7 +45,7 @@ func (o Origin) Remove(who string) (p plan.Plan, err error) {
 }
 
 // lastSpare wants another voter to stay that may fail, if a healthy one is removed.
-func (c *Cluster) lastSpare(m Member) []gate.Gate {
+func (c *Cluster) lastSpare(m Member) []Gate {
 	before := c.model.State()
 	if m.Learner || !c.Up(m) || before.Tolerates() <= 0 {
 		return nil
@@ -56,9 +54,9 @@ func (c *Cluster) lastSpare(m Member) []gate.Gate {
 	if after.Tolerates() > 0 || after.Voters < 2 {
 		return nil
 	}
-	return []gate.Gate{{
+	return []Gate{{
 		Rule:     "the cluster keeps tolerating a failure",
 		Evidence: fmt.Sprintf("without %s it would have %s, and tolerate no failure", m.Spec, after),
-		Force:    true, Safe: "add another member first", Fix: gate.AddMember,
+		Force:    true, Safe: "add another member first", Fix: FixAddMember,
 	}}
 }

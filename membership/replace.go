@@ -6,10 +6,8 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
-	"etcd-steward/membership/step"
 )
 
 // Replacement is a new member in place of another one.
@@ -48,7 +46,7 @@ func (o Origin) Replace(r Replacement) (p plan.Plan, err error) {
 	d.leave(m, n, same)
 	d.join(n, NewID)
 	d.step(plan.Step{
-		Action: step.Repoint, Party: Operator,
+		Action: ActionRepoint, Party: Operator,
 		Text: "point this machine's API server to the new member, if it names the old one",
 	})
 	if !same {
@@ -68,11 +66,11 @@ func (d *draft) leave(m Member, n Newcomer, same bool) {
 		// Its etcd may still run, or be restarted again and again, and the new one must not start with its
 		// data.
 		stop := plan.Step{
-			Action: step.StopReplaced, Party: n.Name,
+			Action: ActionStopReplaced, Party: n.Name,
 			Text: "stop etcd if it runs, and disable it for now",
 		}
 		if leads {
-			stop.After = []string{step.MoveLeader}
+			stop.After = []string{ActionMoveLeader}
 		}
 		if up {
 			d.step(stop, quorum.Step{Kind: quorum.Stop, ID: uint64(m.ID)})
@@ -84,7 +82,7 @@ func (d *draft) leave(m Member, n Newcomer, same bool) {
 	if m.Answer == nil {
 		d.plan.Steps[len(d.plan.Steps)-1].Text += ", unless the change log is current"
 		d.step(plan.Step{
-			Action: step.ConfirmDead, Party: Operator,
+			Action: ActionConfirmDead, Party: Operator,
 			Text: "verify that " + m.Short() + " is dead: silent for 1m, or stopped here",
 		})
 	}
@@ -92,7 +90,7 @@ func (d *draft) leave(m Member, n Newcomer, same bool) {
 }
 
 // dead wants a member that is replaced not to answer.
-func (c *Cluster) dead(m Member) []gate.Gate {
+func (c *Cluster) dead(m Member) []Gate {
 	if m.Answer == nil {
 		return nil
 	}
@@ -100,9 +98,9 @@ func (c *Cluster) dead(m Member) []gate.Gate {
 	if !c.Up(m) {
 		what += ", though it does not follow the leader"
 	}
-	return []gate.Gate{{
+	return []Gate{{
 		Rule: "only a dead member is replaced", Evidence: m.String() + " " + what, Force: true,
-		Safe: "add the new one first, and then remove this one", Fix: gate.AddMember,
+		Safe: "add the new one first, and then remove this one", Fix: FixAddMember,
 	}}
 }
 

@@ -6,11 +6,9 @@ import (
 	"strings"
 
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
-	"etcd-steward/membership/step"
 )
 
 // Update plans that a member is reached at other URLs. listens: something already listens at the peer URLs.
@@ -50,16 +48,16 @@ func (o Origin) Update(who string, to Address, listens bool) (p plan.Plan, err e
 }
 
 // updatable wants an update to change the addresses, and nothing else.
-func (c *Cluster) updatable(m Member, to Address) []gate.Gate {
+func (c *Cluster) updatable(m Member, to Address) []Gate {
 	switch {
 	case address.SameSet(m.PeerURLs, to.PeerURLs) &&
 		(to.ClientURLs == nil || address.SameSet(m.ClientURLs, to.ClientURLs)):
-		return []gate.Gate{{
+		return []Gate{{
 			Rule: "an update changes something", Evidence: m.String() + " has that URL already",
 			Safe: hint.F("nothing to do: {steward member list}").String(),
 		}}
 	case m.Learner && c.model.Rules.UpdatePromotes: // whatever it changes
-		return []gate.Gate{{
+		return []Gate{{
 			Rule:     "an update leaves a learner a learner",
 			Evidence: "etcd " + c.Version + " would make " + m.String() + " a voter (etcd issue 21694)",
 			Safe:     "remove it and add it again, or upgrade etcd to 3.5.31 or 3.6.12 first",
@@ -72,11 +70,11 @@ func (c *Cluster) updatable(m Member, to Address) []gate.Gate {
 // unless it listens there already.
 func (d *draft) readdress(m Member, urls string, listens bool) {
 	update := plan.Step{
-		Action: step.UpdateMember, Party: Operator,
+		Action: ActionUpdateMember, Party: Operator,
 		Text: fmt.Sprintf("update the peer URL of %s to %s", m.Short(), urls),
 	}
 	listen := plan.Step{
-		Action: step.Readdress, Party: PartyOf(m.Spec), After: []string{step.UpdateMember}, Optional: listens,
+		Action: ActionReaddress, Party: PartyOf(m.Spec), After: []string{ActionUpdateMember}, Optional: listens,
 		Text: "write the address into etcd's configuration, and restart etcd",
 	}
 	alone := d.cluster.model.State().Voters == 1
@@ -92,8 +90,8 @@ func (d *draft) readdress(m Member, urls string, listens bool) {
 			"the only voter is restarted: nothing can be written meanwhile")
 	}
 	if listens {
-		d.verify(step.UpdateMember)
+		d.verify(ActionUpdateMember)
 	} else {
-		d.verify(step.Readdress)
+		d.verify(ActionReaddress)
 	}
 }

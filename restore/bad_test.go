@@ -11,8 +11,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
@@ -169,16 +168,16 @@ func TestDamagedObject(t *testing.T) {
 func TestWrongManifest(t *testing.T) {
 	s := snapshotOf(t, "3.6")
 	for says, c := range map[string]struct {
-		edit func(*manifest.Manifest)
+		edit func(*object.Manifest)
 		code fail.Code
 	}{
 		"newer etcd": {
-			func(m *manifest.Manifest) { m.Source.EtcdVersion = "3.99.1" },
+			func(m *object.Manifest) { m.Source.EtcdVersion = "3.99.1" },
 			fail.Unsafe,
 		},
-		"differs from the backup": {func(m *manifest.Manifest) { m.Database.HashKV ^= 1 }, fail.Wanting},
+		"differs from the backup": {func(m *object.Manifest) { m.Database.HashKV ^= 1 }, fail.Wanting},
 		"but the manifest has": {
-			func(m *manifest.Manifest) { m.Database.SHA256[0] ^= 1 },
+			func(m *object.Manifest) { m.Database.SHA256[0] ^= 1 },
 			fail.Wanting,
 		},
 	} {

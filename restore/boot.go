@@ -8,14 +8,14 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/datadir"
 )
 
 // Boot proves that a snapshot file can be restored without this program: stock etcdutl restores it into a
 // directory beside it, and a stock etcd there must serve what the manifest says. It returns how long that
 // took. etcd runs in this process: see [datadir.Boot].
-func Boot(ctx context.Context, file string, m *manifest.Manifest) (seconds float64, err error) {
+func Boot(ctx context.Context, file string, m *object.Manifest) (seconds float64, err error) {
 	s, err := datadir.Boot(ctx, file, filepath.Dir(file), m.Database.Revision)
 	if err != nil {
 		return 0, err
@@ -24,7 +24,7 @@ func Boot(ctx context.Context, file string, m *manifest.Manifest) (seconds float
 }
 
 // CompareServed returns an error that lists where a booted etcd and the manifest differ.
-func CompareServed(s datadir.Served, want manifest.Database) error {
+func CompareServed(s datadir.Served, want object.Database) error {
 	if want.Leases > 0 { // they expire while etcd runs and take their keys with them, which adds revisions
 		want.Revision, want.Leases = max(want.Revision, s.Revision), min(want.Leases, s.Leases)
 	}

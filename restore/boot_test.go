@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 )
 
 // TestBoot: a stock etcd proves a backup's file, and a file that differs from its manifest is detected.
@@ -25,12 +25,12 @@ func TestBoot(t *testing.T) {
 		t.Errorf("%v s, %v", seconds, err)
 	}
 	wantNothing(t, dir, before)
-	for what, spoil := range map[string]func(*manifest.Database){
-		"HashKV":         func(d *manifest.Database) { d.HashKV ^= 1 },
-		"keys":           func(d *manifest.Database) { d.Keys++ },
-		"compacted":      func(d *manifest.Database) { d.CompactRevision-- },
-		"alarms":         func(d *manifest.Database) { d.Alarms = []string{"NOSPACE"} },
-		"authentication": func(d *manifest.Database) { d.AuthEnabled = true },
+	for what, spoil := range map[string]func(*object.Database){
+		"HashKV":         func(d *object.Database) { d.HashKV ^= 1 },
+		"keys":           func(d *object.Database) { d.Keys++ },
+		"compacted":      func(d *object.Database) { d.CompactRevision-- },
+		"alarms":         func(d *object.Database) { d.Alarms = []string{"NOSPACE"} },
+		"authentication": func(d *object.Database) { d.AuthEnabled = true },
 	} {
 		wrong := *m
 		spoil(&wrong.Database)

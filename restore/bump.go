@@ -6,7 +6,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
 )
@@ -49,7 +49,7 @@ func BumpFor(ctx context.Context, r *repo.Repo, at revision.Revision, requested 
 	if requested != nil {
 		return *requested, fail.Refused(checkBump(at, *requested), "set a smaller --bump-revision")
 	}
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err != nil {
 		return 0, err
 	}

@@ -12,8 +12,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/compactcopy"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
@@ -26,7 +25,7 @@ type provenFile struct {
 	CompactRevision revision.Revision `json:"compact_revision"`
 	HashKV          uint32            `json:"hash_kv"`
 	// Keys tie the description to the copy.
-	Keys compactcopy.Keys `json:"keys"`
+	Keys dbfile.KeysSum `json:"keys"`
 }
 
 // provenPath is in a directory that etcd never lists. etcd warns of unknown files in those above and below.
@@ -42,7 +41,7 @@ func (p *Plan) dropsHistory(size int64, fromStandby bool) bool {
 	}
 	// A standby is kept for speed, and a file that has hardly grown would hardly shrink.
 	quick := fromStandby || size <= p.Source.Size+p.Source.Size/20
-	return !quick || !compactcopy.FitsWell(size, policy.Quota)
+	return !quick || !dbfile.FitsQuota(size, policy.Quota)
 }
 
 // dropHistory proves and inspects the database in the working directory, and then replaces it by a copy
@@ -59,9 +58,9 @@ func (p *Plan) dropHistory(ctx context.Context) error {
 	proven, err := p.proveWhole(ctx, path)
 	if inspected(); err == nil {
 		p.options.Progress.Report("compact", p.Source.Size/3, p.Source.Size) // the proof's share of the time
-		proven.Keys, err = compactcopy.Replace(ctx, path)
+		proven.Keys, err = dbfile.DropHistory(ctx, path)
 	}
-	if noRoom, full := errors.AsType[*compactcopy.NoRoomError](err); full {
+	if noRoom, full := errors.AsType[*dbfile.NoRoomError](err); full {
 		p.noRoom, err = noRoom, nil
 	} else if err == nil {
 		p.proven = &proven
@@ -117,7 +116,7 @@ func hashAsRebuilt(ctx context.Context, dataDir string, f *dbfile.File, at, comp
 	if err != nil {
 		return 0, 0, fmt.Errorf("read %s: %w", provenPath(dataDir), err)
 	}
-	keys, err := compactcopy.KeysAt(ctx, f, at)
+	keys, err := dbfile.KeysSumAt(ctx, f, at)
 	if err == nil && (keys != proven.Keys || at != proven.Revision) {
 		err = fmt.Errorf("%w: its keys differ from those that the restore has proven", dbfile.ErrDamaged)
 	}
@@ -131,27 +130,27 @@ const smallFile = 1 << 20
 func (p *Plan) noteHistory(size int64) {
 	if quota := p.options.History.Quota; p.Bump == 0 && size >= quota.Bytes() {
 		p.addNote("without a bump, the database keeps every write since the snapshot, and may exceed %s",
-			compactcopy.DescribeQuota(quota))
+			dbfile.DescribeQuota(quota))
 	}
 }
 
 // sizeNotes say why a finished database has its history, and whether it exceeds the quota.
 func (p *Plan) sizeNotes(size int64) (notes []string) {
-	history := compactcopy.Dropped
+	history := dbfile.HistoryDropped
 	switch {
 	case p.noRoom != nil:
-		history, notes = compactcopy.Needless, []string{p.noRoom.Error()}
+		history, notes = dbfile.HistoryNeedless, []string{p.noRoom.Error()}
 	case p.proven == nil:
-		history = compactcopy.Exact
+		history = dbfile.HistoryExact
 	}
 	quota := p.options.History.Quota
-	isGuess := p.Bump > 0 && history == compactcopy.Exact && quota == etcdconf.UnknownQuota
+	isGuess := p.Bump > 0 && history == dbfile.HistoryExact && quota == conf.UnknownQuota
 	if isGuess && size > 2*p.Source.Size+smallFile {
 		notes = append(notes, fmt.Sprintf("the database (%s) keeps the standby's history, and steward has assumed %s; "+
 			"if etcd's is lower, remove the result, and repeat the command without --standby",
-			term.Bytes(size), compactcopy.DescribeQuota(quota)))
+			term.Bytes(size), dbfile.DescribeQuota(quota)))
 	}
-	if warning := compactcopy.QuotaWarning(size, quota, history, "without --bump-revision 0"); warning != "" {
+	if warning := dbfile.QuotaWarning(size, quota, history, "without --bump-revision 0"); warning != "" {
 		notes = append(notes, warning)
 	}
 	return notes

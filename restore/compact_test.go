@@ -14,16 +14,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/compactcopy"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/space"
+	"etcd-steward/internal/host/conf"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/restore/datadir"
 )
 
@@ -144,23 +143,23 @@ func TestSameWithoutHistory(t *testing.T) {
 
 // TestWhenHistoryIsDropped has the rule for files that need no copy.
 func TestWhenHistoryIsDropped(t *testing.T) {
-	const snapshot, quota = 100 << 20, etcdconf.Quota(1 << 30)
+	const snapshot, quota = 100 << 20, conf.Quota(1 << 30)
 	for _, c := range []struct {
 		name             string
 		bump, size       int64
-		policy           compactcopy.Policy
+		policy           dbfile.HistoryPolicy
 		standby, dropped bool
 	}{
-		{"hours after a snapshot", 1, 7 * snapshot, compactcopy.Policy{}, false, true},
-		{"a tenth more than the snapshot", 1, snapshot * 11 / 10, compactcopy.Policy{}, false, true},
-		{"right after a snapshot", 1, snapshot + 1<<20, compactcopy.Policy{}, false, false},
-		{"the same near the quota", 1, snapshot + 1<<20, compactcopy.Policy{Quota: 110 << 20}, false, true},
-		{"a standby", 1, 5 * snapshot, compactcopy.Policy{Quota: quota}, true, false},
-		{"a standby near the quota", 1, 9 * snapshot, compactcopy.Policy{Quota: quota}, true, true},
-		{"a standby near the default quota", 1, 20 * snapshot, compactcopy.Policy{}, true, true},
-		{"a standby without a quota", 1, 90 * snapshot, compactcopy.Policy{Quota: etcdconf.NoQuota}, true, false},
-		{"no bump", 0, 90 * snapshot, compactcopy.Policy{}, false, false},
-		{"a drill", 0, 7 * snapshot, compactcopy.Policy{AsIfBumped: true}, false, true},
+		{"hours after a snapshot", 1, 7 * snapshot, dbfile.HistoryPolicy{}, false, true},
+		{"a tenth more than the snapshot", 1, snapshot * 11 / 10, dbfile.HistoryPolicy{}, false, true},
+		{"right after a snapshot", 1, snapshot + 1<<20, dbfile.HistoryPolicy{}, false, false},
+		{"the same near the quota", 1, snapshot + 1<<20, dbfile.HistoryPolicy{Quota: 110 << 20}, false, true},
+		{"a standby", 1, 5 * snapshot, dbfile.HistoryPolicy{Quota: quota}, true, false},
+		{"a standby near the quota", 1, 9 * snapshot, dbfile.HistoryPolicy{Quota: quota}, true, true},
+		{"a standby near the default quota", 1, 20 * snapshot, dbfile.HistoryPolicy{}, true, true},
+		{"a standby without a quota", 1, 90 * snapshot, dbfile.HistoryPolicy{Quota: conf.NoQuota}, true, false},
+		{"no bump", 0, 90 * snapshot, dbfile.HistoryPolicy{}, false, false},
+		{"a drill", 0, 7 * snapshot, dbfile.HistoryPolicy{AsIfBumped: true}, false, true},
 	} {
 		p := &Plan{Target: Target{Bump: c.bump, Source: Source{Size: snapshot}}}
 		p.options.History = c.policy
@@ -214,7 +213,7 @@ func TestNoRoomForTheCopy(t *testing.T) {
 		switch step {
 		case "compact":
 			fillDisk(t, filler)
-			_ = os.Truncate(filler, forge.Must(os.Stat(filler)).Size()-space.Reserve)
+			_ = os.Truncate(filler, forge.Must(os.Stat(filler)).Size()-disk.Reserve)
 		case "edit":
 			_ = os.Remove(filler)
 		}

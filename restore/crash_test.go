@@ -15,8 +15,8 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
 )

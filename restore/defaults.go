@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 )
@@ -37,9 +37,9 @@ func (o Options) withDefaults() (Options, string) {
 // withMembers chooses the members of the new cluster if the options do not name them: those that the
 // backed-up cluster had, or else those in the configuration of this machine's etcd. It refuses a list without
 // this member. The note says where the members came from.
-func (o Options) withMembers(m *manifest.Manifest) (Options, string, error) {
+func (o Options) withMembers(m *object.Manifest) (Options, string, error) {
 	self := initialMember(o.Name, o.InitialAdvertisePeerURLs)
-	var moved []manifest.ClusterMember
+	var moved []object.ClusterMember
 	if m != nil && o.Move != nil {
 		var err error
 		if moved, err = o.Move(m.Source.Members); err != nil {
@@ -72,7 +72,7 @@ func (o Options) withMembers(m *manifest.Manifest) (Options, string, error) {
 }
 
 // withPointMembers returns the manifest of a point's snapshot with the members of the point; nil for a file.
-func withPointMembers(l *point.Located) *manifest.Manifest {
+func withPointMembers(l *point.Located) *object.Manifest {
 	if l == nil {
 		return nil
 	}
@@ -90,7 +90,7 @@ func initialMember(name string, urls []string) string {
 }
 
 // membersOf returns members as an initial cluster; "" if one of them is incomplete.
-func membersOf(members []manifest.ClusterMember) string {
+func membersOf(members []object.ClusterMember) string {
 	all := make([]string, 0, len(members))
 	for _, member := range members {
 		if member.Name == "" || len(member.PeerURLs) == 0 {

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 )
 
 // TestDefaultsOfTheMachine: on a master, a restore needs no flags; what is passed counts, and a list of
 // members without this one is not used.
 func TestDefaultsOfTheMachine(t *testing.T) {
-	backedUp := &manifest.Manifest{Source: manifest.Source{Members: []manifest.ClusterMember{
+	backedUp := &object.Manifest{Source: object.Source{Members: []object.ClusterMember{
 		{Name: "m1", PeerURLs: []string{"https://10.0.0.1:2380"}},
 		{Name: "m2", PeerURLs: []string{"https://10.0.0.2:2380"}},
 	}}}
@@ -24,7 +24,7 @@ func TestDefaultsOfTheMachine(t *testing.T) {
 	const both = "m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380"
 	for name, c := range map[string]struct {
 		options  Options
-		manifest *manifest.Manifest
+		manifest *object.Manifest
 		want     string // member, directories and cluster; "" for a refusal
 	}{
 		"no flags":      {Options{Etcd: here("m1", "https://10.0.0.1:2380")}, backedUp, "m1 /var/lib/etcd /wal/etcd " + both},

@@ -6,7 +6,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/space"
+	"etcd-steward/internal/host/disk"
 )
 
 // ErrNoSpace is returned if a restore cannot fit on its disk.
@@ -28,7 +28,7 @@ const (
 // checkDisk refuses a restore that cannot fit. The space of leftovers counts as free.
 func (p *Plan) checkDisk() error {
 	free := func(pl *place) (int64, error) {
-		n, err := space.Free(pl.parentOf())
+		n, err := disk.FreeSpace(pl.parentOf())
 		for _, dir := range p.Leftovers {
 			n += diskUse(dir)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 )
 
 // Etcd is an etcd of this machine, as its configuration describes it.
@@ -68,7 +68,7 @@ func describeController(k0s *host.Controller) *Etcd {
 func describeEtcd(m *host.Machine, e *host.Workload, dir string) *Etcd {
 	var owner Owner
 	if !e.Container || e.User != "" {
-		uid, gid, err := setup.RunsAs(m, e)
+		uid, gid, err := control.RunsAs(m, e)
 		owner = Owner{UID: uid, GID: gid, Why: e.Name + " runs as " + cmp.Or(e.User, "root")}
 		if err != nil {
 			owner = Owner{

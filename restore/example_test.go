@@ -14,7 +14,6 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/restore"
 )
 
@@ -51,7 +50,7 @@ func ExamplePrepare() {
 // open opens the repository of the cluster "main" in a store: a directory, or s3://bucket/prefix. It accepts
 // only what the pinned master and this program have signed. The directory state keeps this program's key.
 func open(ctx context.Context, url, state string) *repo.Repo {
-	signer := orExit(keyfile.LoadOrCreate(filepath.Join(state, "signing.key")))
+	signer := orExit(trust.LoadOrCreateSigner(filepath.Join(state, "signing.key")))
 	var ring trust.Ring
 	ring.AddOwn(trust.Pin{Host: host, Key: signer.Key()})
 	// Use the pins of your own masters, which `steward config show` prints.

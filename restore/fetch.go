@@ -10,12 +10,10 @@ import (
 	"slices"
 
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -83,7 +81,7 @@ func (p *Plan) explainDamage(ctx context.Context, l *point.Located, err error) e
 
 // suspectSigner returns a hint about the host that signed a damaged backup: a compromised one can store
 // garbage.
-func suspectSigner(m *manifest.Manifest) hint.Text {
+func suspectSigner(m *object.Manifest) hint.Text {
 	if m.Signed.State != trust.Trusted {
 		return hint.Text{}
 	}
@@ -126,7 +124,7 @@ func (p *Plan) otherSnapshot(ctx context.Context, l *point.Located) (object.Snap
 // newer format, are the same everywhere, and their errors have hints of their own.
 func isDamage(ctx context.Context, err error) bool {
 	_, about := damage.Of(ctx, err)
-	return about && !errors.Is(err, store.Unreadable) && !errors.Is(err, sealed.ErrNewerFormat)
+	return about && !errors.Is(err, store.Unreadable) && !errors.Is(err, object.ErrNewerFormat)
 }
 
 // reportDamage adds an exit code and a hint to an error about a stored object.

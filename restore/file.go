@@ -8,7 +8,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/internal/fail"
 )
 
@@ -17,7 +17,7 @@ const trailerSize = sha256.Size
 
 // useFile calls use with the sealed file. A plan has no Close, so without Options.OpenFile each use
 // unpacks it again.
-func (p *Plan) useFile(ctx context.Context, use func(*anyfile.File) error) (err error) {
+func (p *Plan) useFile(ctx context.Context, use func(*foreign.File) error) (err error) {
 	o := p.options
 	if o.OpenFile != nil {
 		if p.file == nil {
@@ -27,16 +27,16 @@ func (p *Plan) useFile(ctx context.Context, use func(*anyfile.File) error) (err 
 		}
 		return use(p.file)
 	}
-	f, err := anyfile.Open(ctx, o.File, anyfile.Options{
+	f, err := foreign.Open(ctx, o.File, foreign.Options{
 		Identities: func() ([]age.Identity, error) { return o.Identities, nil }, Progress: o.Progress,
 	})
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	accept := anyfile.AcceptHashed
+	accept := foreign.AcceptHashed
 	if o.SkipHashCheck {
-		accept = anyfile.AcceptReopened
+		accept = foreign.AcceptReopened
 	}
 	if err := f.Seal(ctx, accept); err != nil {
 		return err
@@ -45,7 +45,7 @@ func (p *Plan) useFile(ctx context.Context, use func(*anyfile.File) error) (err 
 }
 
 func (p *Plan) inspectFile(ctx context.Context) (s subject, err error) {
-	err = p.useFile(ctx, func(f *anyfile.File) error {
+	err = p.useFile(ctx, func(f *foreign.File) error {
 		p.Source = Source{
 			Where: p.options.File, Taken: f.Time, Size: f.Size, Stored: cmp.Or(f.Stored, f.Size),
 			Encrypted: f.Encrypted(), Format: f.Format(), Origin: f.Origin(),
@@ -60,7 +60,7 @@ func (p *Plan) inspectFile(ctx context.Context) (s subject, err error) {
 
 // fetchFile puts the file's database at path.
 func (p *Plan) fetchFile(ctx context.Context, path string) error {
-	return p.useFile(ctx, func(f *anyfile.File) error {
+	return p.useFile(ctx, func(f *foreign.File) error {
 		if f.SHA256 != p.fileSum {
 			return fail.Hint(fmt.Errorf("%s has changed since the restore was planned", f.Name), "plan it again")
 		}

@@ -5,7 +5,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/backup/ability"
+	"etcd-steward/backup/store"
 )
 
 // describeGap returns a warning if the stored log continues after the last revision that can be restored.
@@ -34,7 +34,7 @@ func describeGap(r *repo.Repo, c *repo.Catalog, l *point.Located) string {
 }
 
 func adviseVersions(r *repo.Repo) string {
-	if can := ability.Of(r.Store()); !can.Versions || can.ReadsOldest {
+	if can := store.AbilitiesOf(r.Store()); !can.Versions || can.ReadsOldest {
 		return ""
 	}
 	return "; if segments were deleted in a bucket with versions, add --s3-oldest-versions"

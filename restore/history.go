@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 )
 
@@ -26,18 +26,18 @@ type history struct {
 	// trusted host has signed those in claimed.
 	restored, claimed []repo.Successor
 	// recorded has how far the change log of each timeline has come.
-	recorded map[object.Timeline]marks.Recorded
+	recorded map[object.Timeline]coord.Recorded
 	notes    []string
 }
 
 // readHistory reads the history from a listing and the successor records. The listing may be as old as the
 // choice of the point, so it is brought up to date. Notes say which records these credentials cannot read.
 func readHistory(ctx context.Context, r *repo.Repo, c *repo.Catalog) (history, error) {
-	h := history{lived: map[object.ClusterID]string{}, recorded: map[object.Timeline]marks.Recorded{}}
+	h := history{lived: map[object.ClusterID]string{}, recorded: map[object.Timeline]coord.Recorded{}}
 	if id, ok := r.Identity(); ok {
 		h.lived[id.ClusterID] = "the first cluster of the repository"
 	}
-	c, err := inventory.CatchUp(ctx, r, c)
+	c, err := timeline.CatchUpCatalog(ctx, r, c)
 	if err == nil {
 		c, err = repo.WithoutForged(ctx, r, c)
 	}

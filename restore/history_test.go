@@ -9,9 +9,9 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 )
 
 // TestForgedHistory: forged names in the store neither raise the default bump nor make a cluster ID look

@@ -9,13 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/integration/repotest"
 )
 
 // A listCounter counts the listings of the whole repository.
@@ -46,7 +46,7 @@ func TestBumpAfterListing(t *testing.T) {
 	}
 	mark := func(line object.Timeline) event {
 		return func(t *testing.T, r *repo.Repo) {
-			forge.Must(0, r.Marks().PutRecorded(t.Context(), marks.Recorded{Timeline: line, Highest: high}))
+			forge.Must(0, r.Marks().PutRecorded(t.Context(), coord.Recorded{Timeline: line, Highest: high}))
 		}
 	}
 	record := func(line object.Timeline) event {
@@ -79,8 +79,8 @@ func TestBumpAfterListing(t *testing.T) {
 				m.Object.Blocks[0].Size, m.Object.Blocks[0].SHA256 = m.Object.Size, m.Object.SHA256
 				forge.Must(0, r.PutData(ctx, m, repotest.Source(data)))
 				forge.Must(0, r.PutManifest(ctx, m))
-				forge.Must(0, r.Marks().PutRecorded(ctx, marks.Recorded{Timeline: chosen, Highest: 50}))
-				listed := forge.Must(inventory.Take(ctx, r)).Repo
+				forge.Must(0, r.Marks().PutRecorded(ctx, coord.Recorded{Timeline: chosen, Highest: 50}))
+				listed := forge.Must(timeline.TakeInventory(ctx, r)).Repo
 				for _, happen := range c.events {
 					happen(t, r)
 				}

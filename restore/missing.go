@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -20,7 +20,7 @@ func (o Options) withBackedUpMember(ctx context.Context) (Options, string, error
 	if o.DataDir != "" && o.Name != "" && len(o.InitialAdvertisePeerURLs) > 0 {
 		return o, "", nil
 	}
-	m := &manifest.Manifest{} // a file lists no members
+	m := &object.Manifest{} // a file lists no members
 	if o.Repo != nil {
 		l, err := point.Locate(ctx, o.Repo, o.Point, point.Options{Identities: o.Identities})
 		if err != nil && o.InitialCluster != "" { // no backup would supply the member
@@ -42,12 +42,12 @@ func (o Options) withBackedUpMember(ctx context.Context) (Options, string, error
 }
 
 // withMemberOf completes the name and the peer URLs if exactly one member agrees with the options.
-func (o Options) withMemberOf(members []manifest.ClusterMember) Options {
+func (o Options) withMemberOf(members []object.ClusterMember) Options {
 	if o.InitialCluster != "" || o.Move != nil { // the old addresses may not apply
 		return o
 	}
 	urls := o.InitialAdvertisePeerURLs
-	var found []manifest.ClusterMember
+	var found []object.ClusterMember
 	for _, m := range members {
 		if (o.Name == "" || o.Name == m.Name) && (len(urls) == 0 || address.In(m.PeerURLs, urls[0])) {
 			found = append(found, m)
@@ -62,7 +62,7 @@ func (o Options) withMemberOf(members []manifest.ClusterMember) Options {
 }
 
 // checkComplete returns a fail.Missing if the directory or the member is unknown.
-func (o Options) checkComplete(m *manifest.Manifest) error {
+func (o Options) checkComplete(m *object.Manifest) error {
 	var missing fail.Missing
 	require := func(flag, example string) {
 		missing = append(missing, fail.Need{Problem: flag + " is required", Flag: flag, Example: example})
@@ -112,7 +112,7 @@ func (o Options) exampleMember(backedUp string) (name, urls string) {
 	return cmp.Or(name, "default"), cmp.Or(strings.Join(found, ","), "http://localhost:2380")
 }
 
-func needIdentity(m *manifest.Manifest) fail.Need {
+func needIdentity(m *object.Manifest) fail.Need {
 	return fail.Need{Flag: "--identity", Problem: fmt.Sprintf(
 		"backup %s is encrypted to %v, and no identity was given", m.ID, m.Object.Recipients)}
 }

@@ -5,17 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 )
 
 // TestMemberOfTheBackup: a member is never guessed, and all missing flags are named at once.
 func TestMemberOfTheBackup(t *testing.T) {
 	const u1, u2, peers = "http://127.0.0.1:1", "http://127.0.0.1:2", "--initial-advertise-peer-urls "
-	two := []manifest.ClusterMember{{Name: "a", PeerURLs: []string{u1}}, {Name: "b", PeerURLs: []string{u2}}}
+	two := []object.ClusterMember{{Name: "a", PeerURLs: []string{u1}}, {Name: "b", PeerURLs: []string{u2}}}
 	for name, c := range map[string]struct {
 		options Options
-		members []manifest.ClusterMember
+		members []object.ClusterMember
 		want    string // the member, or the missing flags
 	}{
 		"one member":   {Options{DataDir: "d"}, two[:1], "a=" + u1},
@@ -29,7 +29,7 @@ func TestMemberOfTheBackup(t *testing.T) {
 	} {
 		o := c.options.withMemberOf(c.members)
 		got := initialMember(o.Name, o.InitialAdvertisePeerURLs)
-		err := o.checkComplete(&manifest.Manifest{Source: manifest.Source{Members: c.members}})
+		err := o.checkComplete(&object.Manifest{Source: object.Source{Members: c.members}})
 		if missing, ok := errors.AsType[fail.Missing](err); ok {
 			var flags []string
 			for _, need := range missing {

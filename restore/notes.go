@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // authEnabled asks for a restart because etcd's default token names an index of the raft log. etcd waits for
@@ -34,8 +33,8 @@ func without(notes, some []string) []string {
 }
 
 // noteManifest adds notes about the manifest.
-func (p *Plan) noteManifest(m *manifest.Manifest) {
-	if !m.Source.Quorum && !lineage.IsImport(m) {
+func (p *Plan) noteManifest(m *object.Manifest) {
+	if !m.Source.Quorum && !timeline.IsImport(m) {
 		p.addNote(
 			"the backup was taken without a quorum: it may lack the last writes, or have some that were " +
 				"never acknowledged")
@@ -55,7 +54,7 @@ func (p *Plan) noteManifest(m *manifest.Manifest) {
 
 // notePoint adds notes about what the restore point leaves out, and what is uncertain about it.
 func (p *Plan) notePoint(l *point.Located) {
-	if l.Current != (object.Timeline{}) && !lineage.IsImport(l.Snapshot) {
+	if l.Current != (object.Timeline{}) && !timeline.IsImport(l.Snapshot) {
 		p.addNote("the restore point is on timeline %s, not on the current %s: its history ended", l.Timeline,
 			l.Current)
 	}

@@ -12,14 +12,13 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -64,17 +63,17 @@ type Plan struct {
 	StandbyUse *standby.Use `json:"-"`
 
 	options   Options
-	manifest  *manifest.Manifest // nil for a file
-	point     *point.Located     // nil for a file
-	rebuilt   *rebuild.Result    // nil for a snapshot alone
-	file      *anyfile.File      // of Options.OpenFile
+	manifest  *object.Manifest // nil for a file
+	point     *point.Located   // nil for a file
+	rebuilt   *rebuild.Result  // nil for a snapshot alone
+	file      *foreign.File    // of Options.OpenFile
 	fileSum   object.SHA256
 	history   history
 	placement *placement
 	diskPeak  int64 // an estimate, while DiskNeed is the least
 
-	proven    *provenFile              // nil while the database has its history
-	noRoom    *compactcopy.NoRoomError // why the history was not dropped
+	proven    *provenFile         // nil while the database has its history
+	noRoom    *dbfile.NoRoomError // why the history was not dropped
 	inspected bool
 
 	standbyNotes []string // why the standby is not used

@@ -15,19 +15,18 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/changestest"
-	liverecord "etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -54,7 +53,7 @@ func newRecorded(t *testing.T, version string, cfg store.Config) *recorded {
 	if w.id, err = age.GenerateX25519Identity(); err != nil {
 		t.Fatal(err)
 	}
-	w.rec, err = recordtest.Start(liverecord.Options{
+	w.rec, err = recordtest.Start(recorder.Options{
 		Repo: w.repo, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: w.etcd.Endpoints()}},
 		Recipients: []age.Recipient{w.id.Recipient()},
 		SpoolDir:   filepath.Join(t.TempDir(), "spool"),
@@ -74,7 +73,7 @@ func (w *recorded) through(t *testing.T, rev int64) {
 	}
 }
 
-func (w *recorded) snapshot(t *testing.T) *manifest.Manifest {
+func (w *recorded) snapshot(t *testing.T) *object.Manifest {
 	t.Helper()
 	m, err := backup.Create(t.Context(), backup.CreateOptions{
 		Repo: w.repo, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: w.etcd.Endpoints()}},
@@ -117,9 +116,9 @@ func TestStoreDiesMeanwhile(t *testing.T) {
 	}
 	var away atomic.Bool
 	r, err := repotest.TrustingAnybody(repo.Open(t.Context(),
-		faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+		storetest.WithHooks(st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 			if away.Load() && strings.Contains(key, ".chg.") {
-				return faults.Dead(op, key)
+				return storetest.DeadError(op, key)
 			}
 			return nil
 		}}), "main"))
@@ -146,7 +145,7 @@ func TestStoreDiesMeanwhile(t *testing.T) {
 func TestUsersOfANewerSnapshot(t *testing.T) {
 	l := &point.Located{
 		Revision: 5,
-		Snapshot: &manifest.Manifest{ID: "X", Database: manifest.Database{Revision: 9, AuthEnabled: true}},
+		Snapshot: &object.Manifest{ID: "X", Database: object.Database{Revision: 9, AuthEnabled: true}},
 	}
 	var p Plan
 	p.notePoint(l)
@@ -279,7 +278,7 @@ func TestMembersOfOneMoment(t *testing.T) {
 	}
 	const seen = 3_700_000_000
 	if err := w.repo.Marks().PutRecorded(t.Context(),
-		marks.Recorded{Timeline: line, Highest: seen, Host: "h"}); err != nil {
+		coord.Recorded{Timeline: line, Highest: seen, Host: "h"}); err != nil {
 		t.Fatal(err)
 	}
 	want := w.noteState(t, rev-3)

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -183,7 +183,7 @@ func PrintAcceptance(page *term.Page) {
 	page.Line("")
 	page.Line("Other machines see a break in history until you accept this restore.")
 	page.Line("Once etcd runs, type this on a trusted master, or with Helm in steward's pod:")
-	page.Line("  %s", hint.Parse(lineage.AcceptCommand).Elsewhere())
+	page.Line("  %s", hint.Parse(timeline.AcceptCommand).Elsewhere())
 }
 
 // describeLeast follows an estimate of the disk space that is needed.
@@ -196,7 +196,7 @@ func (p *Plan) describeLeast() string {
 
 // describeClusterID adds the former ID, which a file does not have.
 func (p *Plan) describeClusterID() string {
-	if p.OldClusterID == 0 || archived.IsInvented(p.OldClusterID) {
+	if p.OldClusterID == 0 || object.IsArchiveCluster(p.OldClusterID) {
 		return p.ClusterID.String()
 	}
 	return fmt.Sprintf("%s (was %s)", p.ClusterID, p.OldClusterID)

@@ -1,14 +1,3 @@
-// Package restore turns a restore point, or a snapshot file, into a member's data directory, offline. It
-// promises:
-//
-//   - the directory appears complete or not at all, whatever crashes;
-//   - every byte was checked, and the HashKV equals the backup's or, between two backups, the newest that a
-//     member reported; with Options.Standby, the daemon may have done that for the older records;
-//   - with a bump, the history is left out if it would make the database larger than the cluster had it;
-//   - what would endanger data or give one cluster two histories is refused, with a hint to the safe way.
-//
-// It neither starts nor stops etcd, and deletes only what it wrote itself, with one exception: after a
-// failure, a standby's database that it has taken by Options.MoveStandby.
 package restore
 
 import (
@@ -17,12 +6,12 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/restore/datadir"
 )
 
@@ -35,7 +24,7 @@ type Options struct {
 	File  string
 	// OpenFile, if set, returns File sealed. It is called once, after the other options were checked. The
 	// caller closes the result after the restore.
-	OpenFile func(context.Context) (*anyfile.File, error)
+	OpenFile func(context.Context) (*foreign.File, error)
 	// SkipHashCheck accepts a File without etcd's SHA-256 trailer (a db file copied from a data directory),
 	// or one that a program has opened for writing.
 	SkipHashCheck bool
@@ -65,7 +54,7 @@ type Options struct {
 	Single bool
 	// Move, if set, returns the members of the backed-up cluster with their new names and URLs; nil if they
 	// have not moved.
-	Move func([]manifest.ClusterMember) ([]manifest.ClusterMember, error)
+	Move func([]object.ClusterMember) ([]object.ClusterMember, error)
 	// Clone keeps the new cluster from being recorded as a successor, so the repository refuses its backups.
 	Clone bool
 	// InitialClusterToken is random by default for a single member. For several it is derived from the
@@ -113,7 +102,7 @@ type Options struct {
 	// CommonArgs are the flags for store, cluster and identity in the commands of the Result.
 	CommonArgs []string
 	// History decides whether the history is dropped. The zero value assumes etcd's default quota.
-	History compactcopy.Policy
+	History dbfile.HistoryPolicy
 
 	step func(name string) // tests: called before each step that a crash can come before
 }

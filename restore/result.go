@@ -13,7 +13,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -169,13 +169,13 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	})
 	if _, lived := p.history.lived[p.ClusterID]; err == nil && lived {
 		// An earlier record of the ID may stand.
-		err = lineage.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
+		err = timeline.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
 	}
 	res.Recorded = err == nil && !p.options.Repo.Trust().IsOutsider()
 	if res.Recorded {
 		return
 	}
-	res.Accept = strings.Fields(lineage.AcceptCommand)
+	res.Accept = strings.Fields(timeline.AcceptCommand)
 	if err == nil {
 		res.Warn(OutsiderWarning)
 		return

@@ -6,8 +6,7 @@ import (
 	"sync"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -19,7 +18,7 @@ func (o Options) withInventory(ctx context.Context) (Options, error) {
 	if o.Repo == nil {
 		return o, nil
 	}
-	inv, err := inventory.Take(ctx, o.Repo)
+	inv, err := timeline.TakeInventory(ctx, o.Repo)
 	if err == nil {
 		o.Repo = inv.Repo
 	}
@@ -64,7 +63,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		EtcdVersion: m.Source.EtcdVersion,
 		Keys:        m.Database.Keys, Size: m.Database.Size, Stored: l.Stored(),
 		Encrypted: m.Object.Encrypted(),
-		Point:     &resolved, imported: lineage.IsImport(m) && !lineage.IsVariant(m),
+		Point:     &resolved, imported: timeline.IsImport(m) && !timeline.IsVariant(m),
 	}
 	if l.Rebuilt() {
 		p.Source.Keys, p.Source.asOf = 0, l.AsOf // the manifest has those of the snapshot

@@ -9,9 +9,8 @@ import (
 
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
-	scratchfile "etcd-steward/backup/scratch"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/platform"
-	"etcd-steward/internal/space"
 	"etcd-steward/restore/datadir"
 )
 
@@ -63,7 +62,7 @@ func (s *Spare) fillFrom(ctx context.Context, p *Plan) {
 	}
 	defer func() { _ = db.Close() }()
 	st, err := db.Stat()
-	if err != nil || space.Check(db, path, max(p.DiskNeed, st.Size()+editNeed+logNeed)) != nil {
+	if err != nil || disk.CheckSpace(db, path, max(p.DiskNeed, st.Size()+editNeed+logNeed)) != nil {
 		return
 	}
 	f, err := platform.CreateNameless(filepath.Dir(path))
@@ -73,7 +72,7 @@ func (s *Spare) fillFrom(ctx context.Context, p *Plan) {
 	synced := make(chan error, 1)
 	*s = Spare{file: f, synced: synced, of: contentOf(p), rebuilt: p.rebuilt, proven: p.proven}
 	if platform.Reflink(f, db) != nil &&
-		(allocate(f, st.Size()) != nil || scratchfile.Copy(ctx, f, db, st.Size(), func(int64) {}) != nil) {
+		(allocate(f, st.Size()) != nil || rebuild.CopyFile(ctx, f, db, st.Size(), func(int64) {}) != nil) {
 		s.Discard()
 		return
 	}

@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/readback"
 )
 
 // inspectStandby decides whether the restore tries the standby.
@@ -87,7 +86,7 @@ func verifyCommand(p *Plan) []string {
 	if !trustsStandby(p.StandbyUse) {
 		return nil
 	}
-	origin := readback.Origin{
+	origin := Origin{
 		ClusterID: p.ClusterID, Snapshot: p.manifest.ID, Revision: p.Revision, First: p.NewRevision,
 	}
 	args := slices.Concat([]string{"steward", "restore", "verify", p.Name}, p.options.CommonArgs,

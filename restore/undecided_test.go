@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -45,7 +45,7 @@ func TestUndecided(t *testing.T) {
 			}
 			for _, line := range c.recorded {
 				forge.Must(0, r.Marks().PutRecorded(ctx,
-					marks.Recorded{Timeline: line, Highest: reached[line], Through: reached[line], Time: at}))
+					coord.Recorded{Timeline: line, Highest: reached[line], Through: reached[line], Time: at}))
 				at = at.Add(time.Minute)
 			}
 			errs := map[string]error{}
@@ -81,7 +81,7 @@ func TestFirstMark(t *testing.T) {
 	key := object.SegmentKey(restored, 1001, 1001, object.NewSnapshotID(now.Add(-time.Second)), false)
 	repotest.PutRaw(t, r.Store(), key, make([]byte, 200))
 	forge.Must(0, errors.Join(
-		r.Marks().PutRecorded(ctx, marks.Recorded{Timeline: restored, Highest: 1000}),
+		r.Marks().PutRecorded(ctx, coord.Recorded{Timeline: restored, Highest: 1000}),
 		r.AddSuccessor(ctx, repo.Successor{
 			ClusterID: restored.Cluster, Timeline: old, Revision: 40, NewRevision: 1000, Restored: now,
 		})))

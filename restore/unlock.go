@@ -10,11 +10,10 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -28,7 +27,7 @@ const headMax = 64 << 10
 
 // tryIdentities decrypts the header of an encrypted object, so that a wrong identity is found while etcd may
 // still run.
-func (p *Plan) tryIdentities(ctx context.Context, m *manifest.Manifest) error {
+func (p *Plan) tryIdentities(ctx context.Context, m *object.Manifest) error {
 	o := p.options
 	if !m.Object.Encrypted() {
 		return nil
@@ -79,7 +78,7 @@ func (p *Plan) trySegments(ctx context.Context, l *point.Located) error {
 		return err
 	}
 	for _, s := range []object.Segment{l.Segments[0], l.Segments[len(l.Segments)-1]} {
-		seg, err := changes.OpenSegment(ctx, p.options.Repo, s, p.options.Identities)
+		seg, err := changelog.OpenSegment(ctx, p.options.Repo, s, p.options.Identities)
 		if errors.As(err, &noMatch) {
 			return fail.Hint(err, otherKey)
 		}
@@ -96,7 +95,7 @@ func (p *Plan) trySegments(ctx context.Context, l *point.Located) error {
 // logHint is for a damaged change log.
 var logHint = hint.F("restore a revision below the damage (--to-revision), or a snapshot alone (--id); see `{steward backup list}`")
 
-func readHead(ctx context.Context, r *repo.Repo, m *manifest.Manifest) (head []byte, err error) {
+func readHead(ctx context.Context, r *repo.Repo, m *object.Manifest) (head []byte, err error) {
 	length := min(m.Object.Size, headMax)
 	body, err := r.Data(ctx, m, 0, length)
 	if err != nil {

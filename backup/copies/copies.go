@@ -1,5 +1,3 @@
-// Package copies compares a repository with its copies in other stores: how far a copy is behind, what all of
-// them hold together, and whether one has a restore point that another lacks. It writes nothing.
 package copies
 
 import (
@@ -9,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -29,7 +27,7 @@ func Open(ctx context.Context, sc store.Config, cluster string, policy *trust.Po
 		return nil, err
 	}
 	r, err := repo.Open(ctx, st, cluster)
-	if err != nil && !errors.Is(err, sealed.ErrDamaged) {
+	if err != nil && !errors.Is(err, object.ErrDamaged) {
 		return nil, err
 	}
 	_, err = r.Trusting(policy).Signers().Apply(ctx)
@@ -79,7 +77,7 @@ func Down(err error) bool {
 // person must decide.
 func Lacks(p point.Point, err error) bool {
 	switch {
-	case err == nil, errors.Is(err, trust.ErrUntrusted), errors.Is(err, cover.ErrAmbiguous):
+	case err == nil, errors.Is(err, trust.ErrUntrusted), errors.Is(err, changelog.ErrAmbiguous):
 		return false
 	case errors.Is(err, point.ErrNone):
 		return true

@@ -1,4 +1,4 @@
-package copies
+package copies_test
 
 import (
 	"context"
@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/replica"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -107,7 +107,7 @@ func TestMeasureFolds(t *testing.T) {
 }
 
 func TestMerge(t *testing.T) {
-	m := Merge([]Listed{
+	m := backup.Merge([]backup.Listed{
 		{Name: "down", Error: "unreachable"},
 		{Name: "a", Listing: &backup.Listing{
 			Store: "A", Backups: []verify.Backup{{ID: "5"}, {ID: "4", Problem: "bad"}, {ID: "2"}},
@@ -136,8 +136,8 @@ func TestLacks(t *testing.T) {
 		want bool
 	}{
 		{revision, nil, false},
-		{revision, fail.Refused(&cover.Unreachable{}, ""), true},
-		{revision, fail.Refused(cover.ErrAmbiguous, ""), false},
+		{revision, fail.Refused(&changelog.UnreachableError{}, ""), true},
+		{revision, fail.Refused(changelog.ErrAmbiguous, ""), false},
 		{revision, fail.Refused(trust.ErrUntrusted, ""), false},
 		{revision, &store.Error{Kind: store.Denied}, false},
 		{point.Point{ID: "01AB"}, fail.New(fail.Usage, point.ErrNoSuchID, ""), true},
@@ -146,7 +146,7 @@ func TestLacks(t *testing.T) {
 		{point.Point{}, damaged, false},
 		{point.Point{}, point.ErrNone, true},
 	} {
-		if got := Lacks(c.at, c.err); got != c.want {
+		if got := copies.Lacks(c.at, c.err); got != c.want {
 			t.Errorf("%+v, %v: got %t", c.at, c.err, got)
 		}
 	}
@@ -156,13 +156,13 @@ func TestLacks(t *testing.T) {
 func TestWithin(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	_, err := Within(ctx, func(context.Context) (int, error) { <-t.Context().Done(); return 0, nil })
-	if !Down(err) || Down(&store.Error{Kind: store.BadCredentials}) {
+	_, err := copies.Within(ctx, func(context.Context) (int, error) { <-t.Context().Done(); return 0, nil })
+	if !copies.Down(err) || copies.Down(&store.Error{Kind: store.BadCredentials}) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func measure(ctx context.Context, first, second *repo.Repo) (Lag, error) {
-	backlog, err := (&replica.Gauge{Exact: true}).Measure(ctx, first, second)
-	return Lag(backlog), err
+func measure(ctx context.Context, first, second *repo.Repo) (copies.Lag, error) {
+	backlog, err := (&copies.Gauge{Exact: true}).Measure(ctx, first, second)
+	return copies.Lag(backlog), err
 }

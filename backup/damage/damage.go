@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -43,9 +43,9 @@ func Errorf(format string, a ...any) error { return Found(fmt.Errorf(format, a..
 
 // known are the errors of other packages that are about the object.
 var known = []error{
-	trust.ErrUntrusted, sealed.ErrDamaged, repo.ErrNoData, sealed.ErrNewerFormat, envelope.ErrDamaged,
+	trust.ErrUntrusted, object.ErrDamaged, repo.ErrNoData, object.ErrNewerFormat, envelope.ErrDamaged,
 	store.NotFound, store.Damaged, store.Unreadable,
-	dbfile.ErrDamaged, changes.ErrDamaged, changes.ErrDisagree,
+	dbfile.ErrDamaged, changelog.ErrDamaged, changelog.ErrDisagree,
 	ErrContradiction, ErrMissingRevisions, ErrNotProven,
 }
 

@@ -1,10 +1,3 @@
-// Package dbfile reads etcd's db file offline: revisions, records, leases, and the HashKV that etcd itself
-// would return.
-//
-// A File never writes; an Edit does, and CopyCompacted makes a new file. Memory does not grow with the file.
-// A truncated, damaged or crafted file gives an error, never a crash: bbolt trusts the offsets in its pages,
-// so the package reads them itself and checks each one. It knows the records of etcd 3.4 to 3.7. A file that
-// can be read need not be complete: that is what Check and the hash in a snapshot's trailer are for.
 package dbfile
 
 import (

@@ -12,7 +12,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -248,7 +248,7 @@ func (e *Edit) commit() error {
 // limitDisk accounts for the pages that a committed transaction has written.
 func limitDisk(ctx context.Context, path string, tx *bolt.Tx) {
 	stats := tx.Stats()
-	disklimit.WroteTo(ctx, path, stats.GetPageAlloc())
+	disk.WroteTo(ctx, path, stats.GetPageAlloc())
 }
 
 // guardEdit makes a panic of bbolt, or a fault in the mapped file, an error, and says in every error what was

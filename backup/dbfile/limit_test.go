@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/internal/host/disk"
 )
 
 // TestWritesAreLimited appends 4 MiB of records and copies the file, each at 1 MiB/s on a simulated clock.
 func TestWritesAreLimited(t *testing.T) {
 	path, copied := writeAll(t, sampleFile(10)), filepath.Join(t.TempDir(), "copy")
 	synctest.Test(t, func(t *testing.T) {
-		ctx := disklimit.With(t.Context(), disklimit.New(1<<20))
+		ctx := disk.WithWriteLimit(t.Context(), disk.NewWriteLimit(1<<20))
 		limited := func(file string, write func() error) {
 			began := time.Now()
 			if err := write(); err != nil {

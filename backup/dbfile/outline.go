@@ -1,119 +1,59 @@
 package dbfile
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"hash/crc32"
+	"encoding/binary"
 	"hash/maphash"
-
-	"etcd-steward/backup/dbfile/outline"
-	"etcd-steward/backup/revision"
-	"etcd-steward/internal/rootdir"
 )
 
-// A History is what a File and the outline of a file both know. The methods are those of File. For an
-// outline they return the same results and errors, or else an outline.UndecidedError.
-type History interface {
-	Revisions() (rev, compact revision.Revision, err error)
-	Info(ctx context.Context) (Info, error)
-	HashKV(ctx context.Context, at, compact revision.Revision) (uint32, error)
-	// Records of an outline is undecided for revisions that it was not asked to keep.
-	Records(ctx context.Context, from, last revision.Revision, backwards bool,
-		visit func(revision.Record) (more bool, err error)) error
-	Close() error
+// An OutlineUndecidedError is returned when an answer needs a part of the file that its outline does not have. It
+// says nothing about the file.
+type OutlineUndecidedError struct{ Part string }
+
+func (e *OutlineUndecidedError) Error() string { return "the outline of the database lacks " + e.Part }
+
+// PageForm says how much of a page an outline has.
+type PageForm byte
+
+const (
+	// FormHeader is only the first 16 bytes.
+	FormHeader PageForm = iota
+	// FormWhole is the page with its overflow pages, unchanged.
+	FormWhole
+	// FormStubs is a leaf page with the same header and keys, in which every value is a ValueStub.
+	FormStubs
+)
+
+// The bytes of an outline are groups of pages, each followed by a table with one entry per page:
+//
+//	entry   offset u64, length u32, form u8
+const (
+	outlineGroupPages = 1024
+	outlineEntrySize  = 13
+)
+
+// outlineOrder is that of bbolt's pages.
+var outlineOrder = binary.NativeEndian
+
+// An OutlineIndex locates the pages in the bytes of an outline.
+type OutlineIndex struct {
+	// Size is the length of the file.
+	Size int64
+	// Head is the beginning of the file, which has both meta pages at any page size.
+	Head []byte
+	// PageSize is the size by which the file was divided. It is not verified.
+	PageSize int
+	// Seed is that of the hashes in stubs. It is random, so no keys can be crafted to collide.
+	Seed maphash.Seed
+	// Skipped is the number of branch and leaf pages, in use or not, of which there is only the header.
+	Skipped int
+
+	tables []uint64 // offsets
 }
 
-// OpenOutline opens the outline at path, which has this index.
-func OpenOutline(path string, index *outline.Index) (History, error) {
-	file, err := rootdir.OpenNamed(path)
-	if err == nil {
-		f := &File{path: path, file: file, maxSlots: maxSlots}
-		if err = f.mapOutline(index); err == nil {
-			return f, nil
-		}
-		err = errors.Join(err, f.Close())
-	}
-	return nil, fmt.Errorf("open db file %s: %w", path, err)
-}
-
-func (f *File) mapOutline(index *outline.Index) error {
-	st, err := f.file.Stat()
-	if err != nil {
-		return err
-	}
-	if err := f.setSize(index.Size); err != nil {
-		return err
-	}
-	m, err := newestMeta(index.Head[:min(int64(len(index.Head)), f.size)], f.size)
-	if err != nil {
-		return err
-	}
-	if int(m.PageSize) != index.PageSize {
-		return undecided("pages of %d bytes", m.PageSize)
-	}
-	err = f.mapBytes(st.Size())
-	f.tree = tree{data: f.data, meta: m, outline: index}
-	return err
-}
-
-// outlinedPage is the end of pageAt for an outline.
-func outlinedPage(id uint64, b []byte, form outline.Form) (page, error) {
-	if flags := order.Uint16(b[8:]); form == outline.Header && (flags == leafFlag || flags == branchFlag) {
-		return page{}, undecided("page %d, which has %d overflow pages", id, order.Uint32(b[12:]))
-	}
-	p, err := newPage(id, b)
-	p.stubs = form == outline.Stubs
-	return p, err
-}
-
-func undecided(format string, args ...any) error {
-	return &outline.UndecidedError{Part: fmt.Sprintf(format, args...)}
-}
-
-// stored is a record as a file or an outline has it.
-type stored struct {
-	revision.Record
-	key  []byte
-	stub bool // Value is an outline.Stub
-}
-
-// walkRecords visits the records of the key bucket b in order, or in reverse.
-func (t *tree) walkRecords(ctx context.Context, b bucket, reverse bool, visit func(*stored) error) error {
-	w := walker{ctx: ctx, tree: t, seen: t.newPageSet(), reverse: reverse}
-	var r stored
-	w.visit = func(k, v []byte) (err error) {
-		if r.Record, err = revision.ParseRecord(k, v); err != nil {
-			return err
-		}
-		r.key, r.stub = k, w.stubs
-		return visit(&r)
-	}
-	return w.walkBucket(b)
-}
-
-// keySeed returns a random seed for hashKey, with which no file can be crafted whose keys collide.
-func (t *tree) keySeed() maphash.Seed {
-	if t.outline != nil {
-		return t.outline.Seed
-	}
-	return maphash.MakeSeed()
-}
-
-// hashKey returns the hash of the key that the record changes, and false if that key is empty.
-func (r *stored) hashKey(seed maphash.Seed) (hash uint64, named bool, err error) {
-	if r.stub {
-		hash, named = outline.Stub(r.Value).Key()
-		return hash, named, nil
-	}
-	name, err := r.Key()
-	return maphash.Bytes(seed, name), len(name) > 0, err
-}
-
-// updateCRC adds the revision key and the value to a CRC-32C.
-func (r *stored) updateCRC(crc uint32) uint32 {
-	if r.stub {
-		return outline.Stub(r.Value).UpdateCRC(crc)
-	}
-	return crc32.Update(crc32.Update(crc, castagnoli, r.key), castagnoli, r.Value)
+// Page returns a page from data, the bytes of the outline. The page must lie within the file.
+func (x *OutlineIndex) Page(data []byte, id uint64) ([]byte, PageForm) {
+	entry := data[x.tables[id/outlineGroupPages]+id%outlineGroupPages*outlineEntrySize:][:outlineEntrySize]
+	from := outlineOrder.Uint64(entry)
+	end := from + uint64(outlineOrder.Uint32(entry[8:]))
+	return data[from:end:end], PageForm(entry[12])
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
-
-	"etcd-steward/backup/dbfile/outline"
 )
 
 // The layout is bbolt's, which is the memory of its structs (internal/common/page.go, meta.go, bucket.go), in
@@ -70,7 +68,7 @@ func metaSum(b []byte) uint64 {
 type tree struct {
 	data []byte
 	meta
-	outline *outline.Index // if data is the outline of a file
+	outline *OutlineIndex // if data is the outline of a file
 }
 
 func openTree(data []byte) (tree, error) {
@@ -124,7 +122,7 @@ func (t *tree) pageAt(id uint64) (page, error) {
 	}
 	size := uint64(t.PageSize)
 	var b []byte
-	var form outline.Form
+	var form PageForm
 	if t.outline != nil {
 		b, form = t.outline.Page(t.data, id)
 	} else {

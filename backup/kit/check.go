@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // Problem is why a machine with only this kit would not work.
@@ -54,10 +54,10 @@ func (c *checker) report(name, format string, args ...any) {
 }
 
 // checkDates reports expired certificates, unless the file has a valid successor of the same name.
-func (c *checker) checkDates(name string, certs []*x509.Certificate) {
-	for _, cert := range certs {
+func (c *checker) checkDates(name string, chain []*x509.Certificate) {
+	for _, cert := range chain {
 		if c.now.Before(cert.NotAfter) || slices.Contains(Bundles, name) ||
-			slices.ContainsFunc(certs, func(other *x509.Certificate) bool {
+			slices.ContainsFunc(chain, func(other *x509.Certificate) bool {
 				return other.Subject.String() == cert.Subject.String() && c.now.Before(other.NotAfter)
 			}) {
 			continue
@@ -67,7 +67,7 @@ func (c *checker) checkDates(name string, certs []*x509.Certificate) {
 			what = "certificate authority"
 		}
 		c.report(name, "%s %s expired on %s", what, cert.Subject, cert.NotAfter.UTC().Format("2006-01-02"))
-		c.problems[len(c.problems)-1].Names = pki.LeafOf(cert).Hosts
+		c.problems[len(c.problems)-1].Names = certs.LeafOf(cert).Hosts
 	}
 }
 

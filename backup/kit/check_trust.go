@@ -4,7 +4,7 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // issuers are certificates that another program verifies, with the authorities that it accepts.
@@ -29,11 +29,11 @@ func (c *checker) checkIssuers() {
 			continue
 		}
 		for _, file := range c.filesOf(i.program, i.cert) {
-			certs := Certificates(c.content(file))
-			if len(certs) == 0 || c.now.After(certs[0].NotAfter) {
+			parsed := Certificates(c.content(file))
+			if len(parsed) == 0 || c.now.After(parsed[0].NotAfter) {
 				continue
 			}
-			if _, err := pki.Verify(certs, authorities, c.now, x509.ExtKeyUsageAny); err != nil {
+			if _, err := certs.Verify(parsed, authorities, c.now, x509.ExtKeyUsageAny); err != nil {
 				c.report(file, "not accepted by %s --%s: %v", i.verifier, i.authority, err)
 			}
 		}

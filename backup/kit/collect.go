@@ -14,7 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -47,7 +47,7 @@ func Collect(m *host.Machine, o Options) (*Kit, error) {
 	for range passes {
 		c := &collector{
 			Tree: m.Tree(), options: o, entries: map[string]Entry{}, missing: map[string]string{},
-			used: map[string]bool{}, redirected: map[string]bool{}, names: readNames(m.Tree()),
+			used: map[string]bool{}, redirected: map[string]bool{}, names: readOwnerNames(m.Tree()),
 		}
 		k, err := c.collect(m)
 		if err != nil {
@@ -94,9 +94,9 @@ func CheckMaster(m *host.Machine) error {
 
 // collector follows the files that a machine's programs use.
 type collector struct {
-	tree.Tree
+	conf.Tree
 	options Options
-	names   names
+	names   ownerNames
 	entries map[string]Entry
 	missing map[string]string
 	uses    []Use
@@ -287,7 +287,7 @@ func (c *collector) addFile(real string, by viewer) {
 	}
 	st, data, err := c.ReadEntry(real)
 	switch {
-	case tree.Missing(err): // the programs run without it
+	case conf.IsMissing(err): // the programs run without it
 	case errors.Is(err, rootdir.ErrNotRegular):
 		c.missing[real] = "not a regular file"
 	case errors.Is(err, rootdir.ErrTooLong) || c.size+len(data) > MaxSize:

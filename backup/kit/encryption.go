@@ -14,7 +14,7 @@ import (
 	"golang.org/x/crypto/nacl/secretbox"
 
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 // Encryption has the keys with which an API server reads what it has encrypted in etcd.
@@ -67,7 +67,7 @@ func EncryptionOn(m *host.Machine) (*Encryption, error) {
 		if err == nil {
 			err = e.addKeys(file, text)
 		}
-		if err != nil && !tree.Missing(err) {
+		if err != nil && !conf.IsMissing(err) {
 			return nil, fmt.Errorf("read %s: %w", file, err)
 		}
 	}

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"syscall"
 
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
-// names are the users and groups of a machine, by number.
-type names struct{ users, groups map[string]string }
+// ownerNames are the users and groups of a machine, by number.
+type ownerNames struct{ users, groups map[string]string }
 
-func readNames(t tree.Tree) names {
+func readOwnerNames(t conf.Tree) ownerNames {
 	read := func(file string) map[string]string {
 		all := map[string]string{"0": "root"}
 		text, _ := t.Read(file)
@@ -24,11 +24,11 @@ func readNames(t tree.Tree) names {
 		}
 		return all
 	}
-	return names{users: read("/etc/passwd"), groups: read("/etc/group")}
+	return ownerNames{users: read("/etc/passwd"), groups: read("/etc/group")}
 }
 
 // of returns the owner and the group of a file: numbers if they have no name.
-func (n names) of(st fs.FileInfo) (owner, group string) {
+func (n ownerNames) of(st fs.FileInfo) (owner, group string) {
 	sys, ok := st.Sys().(*syscall.Stat_t)
 	if !ok {
 		return "root", "root"

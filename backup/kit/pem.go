@@ -6,7 +6,7 @@ import (
 	"encoding/pem"
 	"strings"
 
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // maxBlocks bounds how many PEM blocks of one file are read. The bundle of a distribution has about 150.
@@ -55,7 +55,7 @@ func publicKey(b *pem.Block) crypto.PublicKey {
 			return key
 		}
 	}
-	if key := pki.PrivateKey(b); key != nil {
+	if key := certs.PrivateKey(b); key != nil {
 		return key.Public()
 	}
 	return nil

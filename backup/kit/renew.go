@@ -12,14 +12,14 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // RenewOptions say which certificates a machine needs, and what can provide them.
 type RenewOptions struct {
 	Now time.Time
 	// Rename returns the names that a certificate needs on the new machine; nil keeps them.
-	Rename func(pki.Leaf) pki.Leaf
+	Rename func(certs.Leaf) certs.Leaf
 	// PEM has private keys of authorities, and certificates that were signed elsewhere. The keys do not
 	// become part of the kit.
 	PEM []byte
@@ -112,7 +112,7 @@ func (r *renewer) learnPEM(file string, text []byte) {
 		}
 	}
 	eachBlock(text, func(b *pem.Block) {
-		if key := pki.PrivateKey(b); key != nil {
+		if key := certs.PrivateKey(b); key != nil {
 			if der, err := x509.MarshalPKIXPublicKey(key.Public()); err == nil {
 				r.keys[string(der)] = key
 			}
@@ -127,11 +127,11 @@ func (r *renewer) renewPEM(file string, text []byte) []byte {
 	if at == nil {
 		return text
 	}
-	certs := Certificates(text[at[0]:at[1]])
-	if len(certs) == 0 || certs[0].IsCA || r.keyOf(certs[0]) == nil {
+	parsed := Certificates(text[at[0]:at[1]])
+	if len(parsed) == 0 || parsed[0].IsCA || r.keyOf(parsed[0]) == nil {
 		return text
 	}
-	leaf := pki.LeafOf(certs[0])
+	leaf := certs.LeafOf(parsed[0])
 	if r.Rename != nil {
 		leaf = r.Rename(leaf)
 	}
@@ -170,7 +170,7 @@ func (r *renewer) issuerOf(cert *x509.Certificate) authority {
 }
 
 // successorOf returns a certificate that was signed elsewhere, or issues one; nil if neither is possible.
-func (r *renewer) successorOf(leaf pki.Leaf, ca *x509.Certificate) (*x509.Certificate, error) {
+func (r *renewer) successorOf(leaf certs.Leaf, ca *x509.Certificate) (*x509.Certificate, error) {
 	for _, cert := range r.signed {
 		if leaf.SatisfiedBy(cert, r.Now) && (ca == nil || cert.CheckSignatureFrom(ca) == nil) {
 			return cert, nil
@@ -182,7 +182,7 @@ func (r *renewer) successorOf(leaf pki.Leaf, ca *x509.Certificate) (*x509.Certif
 	return leaf.Issue(ca, r.keyOf(ca), r.Now)
 }
 
-func (r *renewer) addRequest(leaf pki.Leaf) (string, error) {
+func (r *renewer) addRequest(leaf certs.Leaf) (string, error) {
 	text, err := leaf.Request(r.keyOf(leaf.Old))
 	name := fmt.Sprintf("%s/%d.csr", RequestDir, len(r.requests)+1)
 	r.requests = append(r.requests, Entry{Path: name, Mode: 0o644, Owner: "root", Group: "root", Data: text})

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"slices"
 
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 // urlsDir has the daemon's URLs in a kit, wherever the machine has them. It is no place that a kit can
@@ -31,7 +31,7 @@ func (c *collector) addURLs() {
 			continue
 		}
 		switch text, err := c.Read(file); {
-		case tree.Missing(err), err == nil && len(bytes.TrimSpace(text)) == 0:
+		case conf.IsMissing(err), err == nil && len(bytes.TrimSpace(text)) == 0:
 		case err != nil: // the rest of the kit matters more
 			c.missing[file] = "cannot be read"
 		case len(text) > maxURLFile || i >= maxURLFiles || !urlsName.MatchString(name):

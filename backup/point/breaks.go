@@ -8,16 +8,13 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/forked"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // locateIn looks among imported files only for a point that names one, or for a revision that no live
 // history has: they are dated by their import, whatever the age of their data.
 func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {
-	inv, err := inventory.Of(ctx, r, c)
+	inv, err := timeline.InventoryOf(ctx, r, c)
 	if err != nil {
 		return nil, err
 	}
@@ -31,8 +28,8 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	if p.ID != "" || p.Timeline != (object.Timeline{}) {
 		among = c
 	}
-	if archived.Holds(p.Timeline) && p.Revision != 0 {
-		among = lineage.WithArchive(c)
+	if object.IsArchive(p.Timeline) && p.Revision != 0 {
+		among = timeline.WithArchive(c)
 	}
 	out, recorded, err := locateAmong(ctx, r, among, inv, p, o)
 	if err != nil && p.Revision != 0 && len(among.Entries) < len(c.Entries) {
@@ -52,10 +49,10 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	if err := out.compareUsers(ctx, inv, recorded.recorded); err != nil {
 		return nil, err
 	}
-	if archived.Holds(out.Timeline) {
+	if object.IsArchive(out.Timeline) {
 		out.At = time.Time{} // it was not seen at its import
 	}
-	if lineage.IsImport(out.Snapshot) {
+	if timeline.IsImport(out.Snapshot) {
 		if h, err = inv.WholeHistory(ctx); err != nil {
 			return nil, err
 		}
@@ -85,7 +82,7 @@ func omissionNotes(c *repo.Catalog, p Point, l *Located) []string {
 }
 
 // breakNotes say on which side of each open break a timeline is.
-func breakNotes(h *lineage.History, t object.Timeline) (notes []string) {
+func breakNotes(h *timeline.History, t object.Timeline) (notes []string) {
 	if why := h.Unchecked(); why != "" {
 		notes = append(notes, "data may be lost: "+why)
 	}
@@ -105,14 +102,14 @@ func breakNotes(h *lineage.History, t object.Timeline) (notes []string) {
 }
 
 // importNotes say that a point is an imported file, or that the default has passed over a new one.
-func importNotes(h *lineage.History, p Point, l *Located) []string {
+func importNotes(h *timeline.History, p Point, l *Located) []string {
 	all := h.Imports()
-	i := slices.IndexFunc(all, func(file lineage.Import) bool { return file.ID == l.Snapshot.ID })
+	i := slices.IndexFunc(all, func(file timeline.Import) bool { return file.ID == l.Snapshot.ID })
 	if i >= 0 {
 		return []string{fmt.Sprintf("backup %s is %s", all[i].ID, all[i])}
 	}
 	for _, file := range slices.Backward(all) {
-		if p == (Point{}) && forked.From(l.Timeline, file.Timeline) {
+		if p == (Point{}) && object.IsForkOf(l.Timeline, file.Timeline) {
 			return []string{fmt.Sprintf("%s recorded other changes than the default; --timeline %s selects them",
 				file.Member, file.Timeline)}
 		}

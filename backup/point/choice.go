@@ -8,8 +8,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
@@ -42,7 +41,7 @@ const comparedFirst = 500
 func (c *segmentChoice) settleOverlaps(ctx context.Context) error {
 	for compared := comparedFirst; ; compared *= 4 {
 		others, more := c.others(compared)
-		if compared == comparedFirst && len(others) == 0 && len(cover.Overlaps(c.chosen)) == 0 {
+		if compared == comparedFirst && len(others) == 0 && len(changelog.Overlaps(c.chosen)) == 0 {
 			return nil
 		}
 		again, err := c.openAll(ctx, others)
@@ -75,7 +74,7 @@ func (c *segmentChoice) others(most int) (others []object.Segment, more int) {
 			others = append(others, s)
 		}
 	}
-	slices.SortFunc(others, cover.ByAge)
+	slices.SortFunc(others, changelog.ByAge)
 	more = max(0, len(others)-most)
 	return others[:len(others)-more], more
 }
@@ -129,11 +128,11 @@ func (r reader) unreadable(ctx context.Context, segs []object.Segment) (map[stri
 	return bad, nil
 }
 
-func (r reader) openSegment(ctx context.Context, s object.Segment) (*changes.Segment, error) {
+func (r reader) openSegment(ctx context.Context, s object.Segment) (*changelog.Segment, error) {
 	if s.Encrypted && len(r.identities) == 0 {
 		return nil, damage.Errorf("it is encrypted, and no identity was given")
 	}
-	return changes.OpenSegment(ctx, r.repo, s, r.identities)
+	return changelog.OpenSegment(ctx, r.repo, s, r.identities)
 }
 
 // segmentProblem separates a segment's own problem from a failure to reach it.
@@ -196,7 +195,7 @@ func (c *segmentChoice) compareAll(ctx context.Context, others []object.Segment)
 		left[s.Key] = true
 	}
 	others = slices.DeleteFunc(others, func(s object.Segment) bool { return !left[s.Key] })
-	o := newOverlaps(cover.Overlaps(append(slices.Clone(c.chosen), others...)), c.base, c.target)
+	o := newOverlaps(changelog.Overlaps(append(slices.Clone(c.chosen), others...)), c.base, c.target)
 	if err := o.readAll(ctx, c.reader); err != nil {
 		return false, err
 	}

@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/fail"
 )
 
@@ -112,7 +111,7 @@ func (l *Located) refetch(ctx context.Context, o MaterialiseOptions) error {
 // fetch writes the snapshot's db file, without etcd's trailer.
 func (l *Located) fetch(ctx context.Context, f *os.File, o MaterialiseOptions) error {
 	m := l.Snapshot
-	err := scratch.Fetch(ctx, l.repo, m, f, l.identities, o.Progress.Stage("fetch", m.Object.Size), false)
+	err := rebuild.FetchSnapshot(ctx, l.repo, m, f, l.identities, o.Progress.Stage("fetch", m.Object.Size), false)
 	if err != nil {
 		return err
 	}

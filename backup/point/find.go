@@ -10,9 +10,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -21,7 +19,7 @@ import (
 const Newest object.SnapshotID = "newest"
 
 // ErrNone is returned for a repository without backups.
-var ErrNone = inventory.ErrNone
+var ErrNone = timeline.ErrNoBackup
 
 // ErrNoSuchID is returned for an abbreviated ID that no backup has.
 var ErrNoSuchID = errors.New("no backup ID begins with")
@@ -53,7 +51,7 @@ func findEntry(r *repo.Repo, c *repo.Catalog, id object.SnapshotID) (repo.Entry,
 		}
 		return e, nil
 	}
-	c = lineage.WithArchive(c)
+	c = timeline.WithArchive(c)
 	id, err := completeID(c, id)
 	if err != nil {
 		return repo.Entry{}, err
@@ -108,7 +106,7 @@ func UsableCatalog(ctx context.Context, r *repo.Repo, all *repo.Catalog, ids []o
 	}
 	newest, _ := all.Newest()
 	if used, _ := usable.Newest(); used.ID != newest.ID {
-		if _, err := r.Manifest(ctx, newest); errors.Is(err, sealed.ErrDamaged) {
+		if _, err := r.Manifest(ctx, newest); errors.Is(err, object.ErrDamaged) {
 			damaged = append(damaged, newest)
 		}
 	}

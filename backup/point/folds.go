@@ -6,12 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 )
 
 // A search in a folded catalog unfolds wherever single segments matter, so that it finds the same point as in
@@ -19,7 +18,7 @@ import (
 // members when it reaches them.
 
 // This compiles only if one fold has all segments that are first opened on either side of a revision.
-const _ = uint(fold.MinMembers-tailTried) + uint(fold.MinMembers-behindTried)
+const _ = uint(repo.MinFoldMembers-tailTried) + uint(repo.MinFoldMembers-behindTried)
 
 // searchCatalog searches c, or a folded listing if c is nil. If a fold has changed since, it repeats the
 // search in a plain listing, which no writer can invalidate.
@@ -27,7 +26,7 @@ func searchCatalog[T any](ctx context.Context, r *repo.Repo, c *repo.Catalog,
 	search func(*repo.Catalog) (*T, error),
 ) (found *T, err error) {
 	if c == nil {
-		if c, err = inventory.Listed(ctx, r, 0); err != nil {
+		if c, err = timeline.ListedCatalog(ctx, r, 0); err != nil {
 			return nil, err
 		}
 	}
@@ -58,7 +57,7 @@ func namedFolds(p Point) func(object.Segment) bool {
 
 // endFolds returns whether a fold is at an end of a plan: where its chain begins, at its revision, or the
 // nearest on either side of that. segs are those of the plan's timeline.
-func endFolds(p cover.Plan, segs []object.Segment) func(object.Segment) bool {
+func endFolds(p changelog.CoverPlan, segs []object.Segment) func(object.Segment) bool {
 	var before, after *object.Fold
 	for _, s := range segs {
 		switch {
@@ -86,12 +85,12 @@ func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 				segs = append(segs, s)
 			}
 		}
-		for _, s := range cover.Near(segs, at, cover.NearDefault) {
+		for _, s := range changelog.SegmentsNear(segs, at, changelog.NearDefault) {
 			near[s.Fold] = true
 		}
 		had := len(l.catalog.Segments)
 		err := l.unfold(ctx, func(s object.Segment) bool {
-			return near[s.Fold] || cover.BeginsWindow(l.windows, s) ||
+			return near[s.Fold] || changelog.BeginsWindow(l.windows, s) ||
 				!at.Before(s.Fold.FirstID.Time()) && !at.After(s.ID.Time())
 		})
 		if err != nil || len(l.catalog.Segments) == had {
@@ -103,7 +102,7 @@ func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 // unfoldSpanEdges unfolds where a span ends, and wherever it can begin. Afterwards end and the catalog
 // have the same folds in its timeline, or a fold of one would overlap its members in the other.
 func (l *locator) unfoldSpanEdges(ctx context.Context, end *Located, first object.Revision) (err error) {
-	segs, _ := cover.Prefer(l.catalog.SegmentsOf(end.Timeline))
+	segs, _ := changelog.PreferOldest(l.catalog.SegmentsOf(end.Timeline))
 	snaps, _ := l.spanSnapshots(segs, end, first)
 	edges := []object.Revision{first, end.Revision}
 	for _, s := range snaps {

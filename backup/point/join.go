@@ -8,16 +8,14 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -30,7 +28,7 @@ const joinSegments = 16
 //
 // It reads the segment with that revision, and those before it that were recorded after the snapshot. Older
 // ones may be of a history that had ended by then, which does no harm. Unreadable ones are no evidence.
-func CompareLog(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f *dbfile.File,
+func CompareLog(ctx context.Context, r *repo.Repo, m *object.Manifest, f *dbfile.File,
 	segs []object.Segment, ids []age.Identity,
 ) error {
 	base := m.Database.Revision
@@ -43,15 +41,15 @@ func CompareLog(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f *dbfi
 	}
 	segs, _ = splitFolds(segs)
 	for _, s := range slices.Backward(lastOf(segs, leadsUp)) {
-		var shared seam.Overlap
+		var shared timeline.Overlap
 		o := rebuild.StreamOptions{After: s.First - 1, Last: min(s.Last, base), Segments: []rebuild.Segment{{
 			Segment: s,
-			Open: func(ctx context.Context) (*changes.Segment, error) {
+			Open: func(ctx context.Context) (*changelog.Segment, error) {
 				return reader{r, ids}.openSegment(ctx, s)
 			},
 		}}}
-		problem, err := segmentProblem(ctx, rebuild.Stream(ctx, o, func(rec *changes.Record) error {
-			if rec.Kind == changes.KindEvent {
+		problem, err := segmentProblem(ctx, rebuild.Stream(ctx, o, func(rec *changelog.Record) error {
+			if rec.Kind == changelog.KindEvent {
 				shared.Add(rec.Event)
 			}
 			return nil
@@ -77,7 +75,7 @@ func lastOf(segs []object.Segment, wanted func(object.Segment) bool) (out []obje
 			out = append(out, s)
 		}
 	}
-	out, _ = cover.Prefer(out)
+	out, _ = changelog.PreferOldest(out)
 	return out[max(0, len(out)-joinSegments):]
 }
 
@@ -102,7 +100,7 @@ func (l *Located) checkJoinAt(ctx context.Context, path string) error {
 // noteRefuted warns if a verification has found that the log does not lead to a later snapshot. That does not
 // tell where the histories part, so the point may well be sound.
 func (l *Located) noteRefuted(ctx context.Context) {
-	later := l.otherSnapshots(func(s cover.Snapshot) bool { return s.Revision > l.Revision })
+	later := l.otherSnapshots(func(s changelog.Snapshot) bool { return s.Revision > l.Revision })
 	if len(later) == 0 {
 		return
 	}
@@ -112,7 +110,7 @@ func (l *Located) noteRefuted(ctx context.Context) {
 			"whether a verification has found two histories around revision %d is unknown: %v", l.Revision, err))
 	}
 	for _, c := range checks {
-		if !c.OK && c.Level == marks.LevelRebuilt && c.First <= l.Revision && l.Revision <= c.Last {
+		if !c.OK && c.Level == coord.LevelRebuilt && c.First <= l.Revision && l.Revision <= c.Last {
 			l.Notes = append(l.Notes, fmt.Sprintf(
 				"REVISION %d MAY MIX TWO HISTORIES: revisions %d to %d have failed a verification; %s",
 				l.Revision, c.First, c.Last, l.soundPoints(later)))
@@ -124,12 +122,12 @@ func (l *Located) noteRefuted(ctx context.Context) {
 // Explain is WantingSegment for an error from reading the point. After evidence of two histories, its hint
 // names points that do not join them.
 func (l *Located) Explain(ctx context.Context, err error) error {
-	found, mixed := errors.AsType[*seam.Error](err)
+	found, mixed := errors.AsType[*timeline.ContradictionError](err)
 	if !mixed {
 		return WantingSegment(ctx, err)
 	}
 	// Only a contradiction within the snapshot can be avoided with an earlier one.
-	others := l.otherSnapshots(func(s cover.Snapshot) bool {
+	others := l.otherSnapshots(func(s changelog.Snapshot) bool {
 		return s.Revision > l.Revision ||
 			found.Revision <= l.Snapshot.Database.Revision && s.Revision < found.Revision
 	})
@@ -138,17 +136,17 @@ func (l *Located) Explain(ctx context.Context, err error) error {
 		hint.F("%s; if etcd runs with the right data: {steward backup create}", l.soundPoints(others)))
 }
 
-func (l *Located) otherSnapshots(wanted func(cover.Snapshot) bool) []cover.Snapshot {
+func (l *Located) otherSnapshots(wanted func(changelog.Snapshot) bool) []changelog.Snapshot {
 	return slices.DeleteFunc(slices.Clone(l.snaps),
-		func(s cover.Snapshot) bool { return s.Timeline != l.Timeline || !wanted(s) })
+		func(s changelog.Snapshot) bool { return s.Timeline != l.Timeline || !wanted(s) })
 }
 
 // soundPoints returns the flags for the point's snapshot alone, and for its revision from another snapshot.
-func (l *Located) soundPoints(others []cover.Snapshot) string {
+func (l *Located) soundPoints(others []changelog.Snapshot) string {
 	alone := fmt.Sprintf("a restore with --id %s gives the backup alone, at revision %d",
 		l.Snapshot.ID, l.Snapshot.Database.Revision)
 	for _, segs := range [][]object.Segment{nil, l.segments} { // a snapshot's own history is never mixed
-		p, err := cover.Cover(others, segs, l.Timeline, l.Revision)
+		p, err := changelog.Cover(others, segs, l.Timeline, l.Revision)
 		if err == nil {
 			return fmt.Sprintf("%s; one with --id %s --to-revision %d does without it", alone, p.Snapshot.ID, l.Revision)
 		}

@@ -10,15 +10,14 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -36,15 +35,15 @@ type locator struct {
 	reader
 	catalog   *repo.Catalog
 	point     Point
-	inventory *inventory.Inventory
+	inventory *timeline.Inventory
 	// line is the timeline that was named, or else the default one.
 	line object.Timeline
 
-	manifests map[object.SnapshotID]*manifest.Manifest
+	manifests map[object.SnapshotID]*object.Manifest
 	bad       map[object.SnapshotID]error // unreadable manifests
-	snaps     []cover.Snapshot            // with readable manifests, of the timelines in question
-	windows   []cover.Window
-	recorded  []marks.Recorded
+	snaps     []changelog.Snapshot        // with readable manifests, of the timelines in question
+	windows   []changelog.Window
+	recorded  []coord.Recorded
 	notes     []string
 
 	lost error // about an unreadable segment near the time that no other one replaces
@@ -93,14 +92,14 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	case err != nil:
 		return nil, fail.Hint(damage.Wanting(ctx, err), chooseAnother(e.ID))
 	}
-	l.manifests = map[object.SnapshotID]*manifest.Manifest{e.ID: m}
-	s := cover.Snapshot{Entry: e, Compact: m.Database.CompactRevision}
-	l.snaps = []cover.Snapshot{s}
+	l.manifests = map[object.SnapshotID]*object.Manifest{e.ID: m}
+	s := changelog.Snapshot{Entry: e, Compact: m.Database.CompactRevision}
+	l.snaps = []changelog.Snapshot{s}
 	l.siftSegments()
-	l.windows = cover.Windows(l.snaps, l.catalog.Segments)
+	l.windows = changelog.Windows(l.snaps, l.catalog.Segments)
 	switch l.point.Revision {
 	case 0:
-		return l.located(cover.Plan{Timeline: e.Timeline, Revision: e.Revision, Snapshot: s}), nil
+		return l.located(changelog.CoverPlan{Timeline: e.Timeline, Revision: e.Revision, Snapshot: s}), nil
 	case object.RevisionMax:
 		w, _ := LastWindow(l.windows, e.Timeline) // the snapshot itself makes one
 		return l.locateEnd(ctx, w)
@@ -156,7 +155,7 @@ func (l *locator) newest(ctx context.Context) (*Located, error) {
 }
 
 // locateEnd locates the highest revision of a window.
-func (l *locator) locateEnd(ctx context.Context, w cover.Window) (*Located, error) {
+func (l *locator) locateEnd(ctx context.Context, w changelog.Window) (*Located, error) {
 	err := l.refuseUndecided(w.Timeline, w.To)
 	if err != nil {
 		return nil, err
@@ -188,7 +187,7 @@ func (l *locator) chooseTimeline(ctx context.Context) error {
 }
 
 // LastWindow returns the window of a timeline that reaches the highest revision.
-func LastWindow(ws []cover.Window, t object.Timeline) (last cover.Window, ok bool) {
+func LastWindow(ws []changelog.Window, t object.Timeline) (last changelog.Window, ok bool) {
 	for _, w := range ws {
 		if w.Timeline == t && w.To > last.To {
 			last, ok = w, true
@@ -200,7 +199,7 @@ func LastWindow(ws []cover.Window, t object.Timeline) (last cover.Window, ok boo
 func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 	t, rev := l.line, l.point.Revision
 	if l.point.Timeline == (object.Timeline{}) {
-		switch on := cover.Holding(l.windows, rev); {
+		switch on := changelog.WindowsHolding(l.windows, rev); {
 		case len(on) == 1:
 			t = on[0].Timeline
 			if err := l.refuseGap(ctx, t, rev); err != nil {
@@ -213,7 +212,7 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 			}
 			return nil, fail.Refused(
 				fmt.Errorf("revision %d is %w: it exists on the timelines %s, with different data",
-					rev, cover.ErrAmbiguous, strings.Join(names, ", ")),
+					rev, changelog.ErrAmbiguous, strings.Join(names, ", ")),
 				hint.F("choose one: --timeline %s (`{steward backup list}` describes them)", names[len(names)-1]))
 		}
 	}
@@ -222,9 +221,9 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 
 // cover chooses the snapshot and the segments that lead to a revision.
 func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revision) (*Located, error) {
-	choose := func() (cover.Plan, error) {
-		first, _ := cover.Prefer(object.OnTimeline(l.catalog.Segments, t))
-		return cover.Cover(l.snaps, first, t, rev)
+	choose := func() (changelog.CoverPlan, error) {
+		first, _ := changelog.PreferOldest(object.OnTimeline(l.catalog.Segments, t))
+		return changelog.Cover(l.snaps, first, t, rev)
 	}
 	plan, err := choose()
 	if had := len(l.catalog.Segments); err == nil {
@@ -236,13 +235,13 @@ func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revis
 	if err == nil {
 		return l.located(plan), nil
 	}
-	var u *cover.Unreachable
+	var u *changelog.UnreachableError
 	if !errors.As(err, &u) {
 		return nil, err
 	}
 	advice := fail.AdviceOf(err)
 	if rec, _, failed := l.repo.Marks().Recorded(ctx, t); failed == nil {
-		in := func(g marks.RecordedGap) bool { return g.From <= rev && rev <= g.To }
+		in := func(g coord.RecordedGap) bool { return g.From <= rev && rev <= g.To }
 		if i := slices.IndexFunc(rec.Gaps, in); i >= 0 {
 			err = fmt.Errorf("%w (%s)", err, rec.Gaps[i].Reason)
 		}
@@ -257,7 +256,7 @@ func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revis
 // behindMax is how many segments after the target rebuild reads for leases.
 const behindMax = 2
 
-func (l *locator) located(p cover.Plan) *Located {
+func (l *locator) located(p changelog.CoverPlan) *Located {
 	out := &Located{
 		reader:   l.reader,
 		Timeline: p.Timeline, Revision: p.Revision, Snapshot: l.manifests[p.Snapshot.ID],

@@ -10,9 +10,8 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -33,7 +32,7 @@ type unlocking struct {
 // isLocked asks the store only for identities that do not know their recipients, such as those of plugins.
 // These remember the answer for an object that they open, so its download needs no second touch. In doubt,
 // the snapshot is not locked, and its download reports the problem.
-func (r reader) isLocked(ctx context.Context, m *manifest.Manifest) bool {
+func (r reader) isLocked(ctx context.Context, m *object.Manifest) bool {
 	switch {
 	case len(r.identities) == 0, !m.Object.Encrypted(),
 		envelope.HoldsRecipient(m.Object.Recipients, r.identities):
@@ -55,20 +54,20 @@ func (r reader) isLocked(ctx context.Context, m *manifest.Manifest) bool {
 
 // forOthers returns those of the snapshots that somebody can open who cannot open m. Ordinarily there are
 // none, and nobody needs to ask whether m is locked.
-func (l *locator) forOthers(snaps []cover.Snapshot, m *manifest.Manifest) []cover.Snapshot {
+func (l *locator) forOthers(snaps []changelog.Snapshot, m *object.Manifest) []changelog.Snapshot {
 	isOther := func(key string) bool { return !slices.Contains(m.Object.Recipients, key) }
-	return slices.DeleteFunc(slices.Clone(snaps), func(s cover.Snapshot) bool {
+	return slices.DeleteFunc(slices.Clone(snaps), func(s changelog.Snapshot) bool {
 		o := l.manifests[s.ID].Object
 		return s.Timeline != m.Timeline || o.Encrypted() && !slices.ContainsFunc(o.Recipients, isOther)
 	})
 }
 
 // olderUnlocked returns the newest snapshot before m that is not locked, if m is.
-func (l *locator) olderUnlocked(ctx context.Context, m *manifest.Manifest) (found cover.Snapshot, ok bool) {
-	older := slices.DeleteFunc(slices.Clone(l.snaps), func(s cover.Snapshot) bool { return !precedes(s, m) })
+func (l *locator) olderUnlocked(ctx context.Context, m *object.Manifest) (found changelog.Snapshot, ok bool) {
+	older := slices.DeleteFunc(slices.Clone(l.snaps), func(s changelog.Snapshot) bool { return !precedes(s, m) })
 	for l.isLockedAmong(ctx, m, older) {
 		older = l.forOthers(older, m)
-		found = slices.MaxFunc(older, func(a, b cover.Snapshot) int {
+		found = slices.MaxFunc(older, func(a, b changelog.Snapshot) int {
 			return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.ID, b.ID))
 		})
 		m, ok = l.manifests[found.ID], true
@@ -77,11 +76,11 @@ func (l *locator) olderUnlocked(ctx context.Context, m *manifest.Manifest) (foun
 }
 
 // isLockedAmong reports whether m is locked, and one of the snapshots may not be.
-func (l *locator) isLockedAmong(ctx context.Context, m *manifest.Manifest, snaps []cover.Snapshot) bool {
+func (l *locator) isLockedAmong(ctx context.Context, m *object.Manifest, snaps []changelog.Snapshot) bool {
 	return len(l.forOthers(snaps, m)) > 0 && l.isLocked(ctx, m)
 }
 
-func precedes(s cover.Snapshot, m *manifest.Manifest) bool {
+func precedes(s changelog.Snapshot, m *object.Manifest) bool {
 	return s.Timeline == m.Timeline && s.ID < m.ID && s.Revision <= m.Database.Revision
 }
 
@@ -95,8 +94,8 @@ func (l *locator) avoidLocked(ctx context.Context, at *Located) (*Located, error
 	if !ok {
 		return at, nil
 	}
-	segs, _ := cover.Prefer(l.catalog.SegmentsOf(at.Timeline))
-	reached := min(cover.Reach(segs)(from.Revision), at.Revision)
+	segs, _ := changelog.PreferOldest(l.catalog.SegmentsOf(at.Timeline))
+	reached := min(changelog.Reach(segs)(from.Revision), at.Revision)
 	other, err := l.coverUnlocked(ctx, from, reached)
 	if err != nil {
 		return nil, err
@@ -117,20 +116,20 @@ func (l *locator) avoidLocked(ctx context.Context, at *Located) (*Located, error
 	return other, nil
 }
 
-func passedOver(m *manifest.Manifest) string {
+func passedOver(m *object.Manifest) string {
 	return fmt.Sprintf("backup %s is passed over: it is encrypted to %.80s, and no identity matches", m.ID,
 		strings.Join(m.Object.Recipients, ", "))
 }
 
 // coverUnlocked is cover from one snapshot. It returns nil if the log does not lead to the revision, or is
 // locked at either end, as after a change of recipients.
-func (l *locator) coverUnlocked(ctx context.Context, from cover.Snapshot, rev object.Revision,
+func (l *locator) coverUnlocked(ctx context.Context, from changelog.Snapshot, rev object.Revision,
 ) (*Located, error) {
 	all := l.snaps
-	l.snaps = []cover.Snapshot{from}
+	l.snaps = []changelog.Snapshot{from}
 	out, err := l.cover(ctx, from.Timeline, rev)
 	l.snaps = all
-	if _, unreachable := errors.AsType[*cover.Unreachable](err); unreachable {
+	if _, unreachable := errors.AsType[*changelog.UnreachableError](err); unreachable {
 		return nil, nil
 	}
 	if err != nil || len(out.Segments) == 0 {
@@ -149,7 +148,7 @@ func (l *locator) coverUnlocked(ctx context.Context, from cover.Snapshot, rev ob
 // which Span.Complete shows.
 func (l *locator) unlockedSpan(ctx context.Context, end *Located, first object.Revision) (*Span, error) {
 	all := l.snaps
-	var locked *manifest.Manifest // the first choice
+	var locked *object.Manifest // the first choice
 	for {
 		if err := l.unfoldSpanEdges(ctx, end, first); err != nil {
 			return nil, err
@@ -192,8 +191,8 @@ func (l *Located) Recipients() []string {
 		return nil
 	}
 	all := slices.Clone(l.Snapshot.Object.Recipients)
-	segs, _ := cover.Prefer(l.segments)
-	reach := cover.Reach(segs)
+	segs, _ := changelog.PreferOldest(l.segments)
+	reach := changelog.Reach(segs)
 	for _, s := range l.snaps {
 		if !precedes(s, l.Snapshot) || reach(s.Revision) < l.Revision {
 			continue

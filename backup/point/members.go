@@ -3,9 +3,8 @@ package point
 import (
 	"context"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // ReadMembers finds out whether the members have changed between the snapshot and the point. If the store
@@ -19,14 +18,14 @@ func (l *Located) ReadMembers(ctx context.Context) {
 		rev = object.RevisionMax
 	}
 	var err error
-	l.members, err = lineage.MembersAt(ctx, l.repo, l.Snapshot, rev, l.asked.Time)
+	l.members, err = timeline.MembersAt(ctx, l.repo, l.Snapshot, rev, l.asked.Time)
 	if err != nil {
 		l.Notes = append(l.Notes, "the members may have changed since the snapshot: "+err.Error())
 	}
 }
 
 // Members returns the cluster's members at the point. Before ReadMembers, those are the snapshot's.
-func (l *Located) Members() []manifest.ClusterMember {
+func (l *Located) Members() []object.ClusterMember {
 	if l.members == nil {
 		return l.Snapshot.Source.Members
 	}

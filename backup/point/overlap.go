@@ -11,8 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 )
@@ -90,7 +89,7 @@ func (r *overlapRead) hashParts(ctx context.Context, from reader) (err error) {
 		if err != nil {
 			return err
 		}
-		if rec.Kind == changes.KindEvent {
+		if rec.Kind == changelog.KindEvent {
 			r.hashEvent(&rec.Event)
 		}
 	}
@@ -119,7 +118,7 @@ func (o *overlaps) disputes() []dispute {
 			continue
 		}
 		d := dispute{used: p.segments[0], left: p.segments[1], from: p.parts[0].first}
-		if cover.ByAge(d.used, d.left) > 0 {
+		if changelog.ByAge(d.used, d.left) > 0 {
 			d.used, d.left = d.left, d.used
 		}
 		out = append(out, d)

@@ -1,5 +1,3 @@
-// Package point locates a restore point in a repository, chooses the snapshot and the segments that lead to
-// it, settles contradictions between them, and writes the database of that revision.
 package point
 
 import (
@@ -10,13 +8,11 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -74,9 +70,9 @@ type Located struct {
 	// zero for a file, imported or not.
 	AsOf time.Time
 	// Moment describes how a Time was resolved; nil if none was given.
-	Moment *cover.Moment
+	Moment *changelog.Moment
 	// Snapshot is the base of the rebuild. It may be newer than Revision if its own history contains that.
-	Snapshot *manifest.Manifest
+	Snapshot *object.Manifest
 	// Segments follow the snapshot, in the order in which they are applied. All but the first and the last
 	// can be folds (object.Fold), unless the catalog had none.
 	Segments []object.Segment
@@ -96,15 +92,15 @@ type Located struct {
 	File File
 
 	reader
-	segments []object.Segment // all usable ones of the timeline
-	snaps    []cover.Snapshot // likewise
+	segments []object.Segment     // all usable ones of the timeline
+	snaps    []changelog.Snapshot // likewise
 	asked    Point
-	members  []manifest.ClusterMember // set by ReadMembers
+	members  []object.ClusterMember // set by ReadMembers
 	settled  bool
 	joined   bool      // CheckJoin has passed
 	disputes []dispute // decided by Settle
 
-	manifests map[object.SnapshotID]*manifest.Manifest // of snaps
+	manifests map[object.SnapshotID]*object.Manifest // of snaps
 	unlocking unlocking
 }
 
@@ -124,7 +120,7 @@ type Resolved struct {
 	// At is when the revision had been seen, if known.
 	At time.Time `json:"at,omitzero"`
 	// Moment describes how a time was resolved; nil if none was given.
-	Moment           *cover.Moment     `json:"moment,omitempty"`
+	Moment           *changelog.Moment `json:"moment,omitempty"`
 	Snapshot         object.SnapshotID `json:"snapshot"`
 	SnapshotRevision object.Revision   `json:"snapshot_revision"`
 	// Current is the timeline that continues now, if the point belongs to another one.
@@ -141,7 +137,7 @@ func (l *Located) Resolved() Resolved {
 	return Resolved{
 		Timeline: l.Timeline, Revision: l.Revision, At: l.At, Moment: l.Moment, Snapshot: l.Snapshot.ID,
 		SnapshotRevision: l.Snapshot.Database.Revision, Current: l.Current, StoredBytes: l.Stored(),
-		Segments: fold.Count(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
+		Segments: repo.CountSegments(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
 		File: l.File,
 	}
 }
@@ -160,7 +156,7 @@ func segmentBytes(segs []object.Segment) (n int64) {
 }
 
 // seenAt returns when a snapshot's revision had certainly been seen: at the end of its stream.
-func seenAt(m *manifest.Manifest) time.Time {
+func seenAt(m *object.Manifest) time.Time {
 	return m.ID.Time().Add(time.Duration(m.Source.Seconds * float64(time.Second)))
 }
 
@@ -182,7 +178,7 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	})
 }
 
-func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, inv *inventory.Inventory, p Point,
+func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, inv *timeline.Inventory, p Point,
 	o Options,
 ) (*Located, traces, error) {
 	l := locator{
@@ -220,7 +216,7 @@ func (p Point) validate(now time.Time) error {
 	case p.ID != "" && p.ID != Newest && p.Timeline != (object.Timeline{}):
 		problem = "a timeline cannot be combined with a backup ID"
 	case p.Time.After(now):
-		_, err := cover.Resolve(nil, nil, p.Timeline, p.Time, now)
+		_, err := changelog.ResolveTime(nil, nil, p.Timeline, p.Time, now)
 		return err
 	default:
 		return nil

@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 )
 
 // LocateListed is Locate without Options.Catalog, and returns the listing that it has made. A summary may
@@ -15,7 +15,7 @@ import (
 func LocateListed(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *repo.Catalog, error) {
 	from := object.RevisionMax
 	for attempt := 1; ; attempt++ {
-		c, err := inventory.Listed(ctx, r, from)
+		c, err := timeline.ListedCatalog(ctx, r, from)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -52,7 +52,7 @@ func (l *Located) restsOnListed(c *repo.Catalog, p Point) bool {
 func locateRecentSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options) (*Span, error) {
 	from := object.RevisionMax
 	for range 2 {
-		c, err := inventory.Listed(ctx, r, from)
+		c, err := timeline.ListedCatalog(ctx, r, from)
 		if o.Catalog = c; err != nil {
 			return nil, err
 		}

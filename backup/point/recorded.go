@@ -4,16 +4,16 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 )
 
 // ReadRecorded reads the recorders' marks. Without permission to read them, there are none.
-func ReadRecorded(ctx context.Context, r *repo.Repo, c *repo.Catalog) ([]marks.Recorded, error) {
-	all := make([]marks.Recorded, len(c.Recorded))
+func ReadRecorded(ctx context.Context, r *repo.Repo, c *repo.Catalog) ([]coord.Recorded, error) {
+	all := make([]coord.Recorded, len(c.Recorded))
 	err := Each(ctx, c.Recorded, func(ctx context.Context, i int, t object.Timeline) error {
 		rec, _, err := r.Marks().Recorded(ctx, t)
 		if store.KindOf(err) == store.Denied {
@@ -25,7 +25,7 @@ func ReadRecorded(ctx context.Context, r *repo.Repo, c *repo.Catalog) ([]marks.R
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(all, func(rec marks.Recorded) bool { return rec.Timeline == object.Timeline{} }),
+	return slices.DeleteFunc(all, func(rec coord.Recorded) bool { return rec.Timeline == object.Timeline{} }),
 		nil
 }
 

@@ -9,9 +9,8 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/backup/timeline"
 )
 
 // A Head says how far a snapshot's db file was advanced, and with which segments.
@@ -23,7 +22,7 @@ type Head struct {
 }
 
 // HeadOf returns the head of a snapshot's unchanged file.
-func HeadOf(m *manifest.Manifest) Head {
+func HeadOf(m *object.Manifest) Head {
 	rev := m.Database.Revision
 	return Head{Checkpoint: rebuild.Checkpoint{Snapshot: rev, Revision: rev}, Keys: hashKeys(nil)}
 }
@@ -121,7 +120,7 @@ func (l *Located) Resume(ctx context.Context, o MaterialiseOptions, from Head) (
 	// Only a point within a catch-up can follow a list that is dated too early, and recorders that put facts
 	// into the names of segments write no such list.
 	n := len(l.Segments)
-	dated := o.TailOnly && n > 0 && len(continuity.SegmentFacts(l.Segments[n-1])) > 0
+	dated := o.TailOnly && n > 0 && len(timeline.SegmentFacts(l.Segments[n-1])) > 0
 	res, err := rebuild.To(ctx, rebuild.Options{
 		Path: o.Path, Target: l.Revision, From: &from.Checkpoint, NoProof: o.NoProof, LeasesDated: dated,
 		Segments: rebuild.FromRepo(l.repo, rest, l.identities), Edit: dbfile.EditOptions{Lazy: o.TailOnly},

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -76,7 +76,7 @@ func CheckRevoked(ctx context.Context, r *repo.Repo, p Point, o Options) error {
 	if len(r.Trust().Unverified()) == 0 && !hasRevocation(r) {
 		return nil
 	}
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func CheckRevoked(ctx context.Context, r *repo.Repo, p Point, o Options) error {
 }
 
 // locateUnrevoked is LocateListed with the refusal.
-func locateUnrevoked(ctx context.Context, inv *inventory.Inventory, p Point, o Options,
+func locateUnrevoked(ctx context.Context, inv *timeline.Inventory, p Point, o Options,
 ) (*Located, *repo.Catalog, error) {
 	l, c, err := LocateListed(ctx, inv.Repo, p, o)
 	isAbsent := fail.ExitCode(err) == fail.Unsafe || errors.Is(err, ErrNone) // damage is reported as it is
@@ -125,11 +125,11 @@ func hasRevocation(r *repo.Repo) bool {
 }
 
 // hasRevokedObjects spares a second listing after the ordinary revocation, that of a dead master.
-func hasRevokedObjects(ctx context.Context, inv *inventory.Inventory, c *repo.Catalog) bool {
+func hasRevokedObjects(ctx context.Context, inv *timeline.Inventory, c *repo.Catalog) bool {
 	backups, err := inv.Read(ctx, c.Backups()...)
 	return err != nil || inv.Omitted > 0 ||
 		slices.ContainsFunc(judgeSegments(inv.Repo, c.Segments), isRevoked) ||
-		slices.ContainsFunc(backups, func(b inventory.Backup) bool {
+		slices.ContainsFunc(backups, func(b timeline.Backup) bool {
 			v, _ := trust.VerdictOf(b.Problem)
 			return isRevoked(v)
 		})
@@ -163,7 +163,7 @@ func checkVerified(ctx context.Context, r *repo.Repo, p Point, o Options, l *Loc
 
 // isCoveredBy reports whether a revocation may exclude an object of the point.
 func (l *Located) isCoveredBy(u trust.Unverified) bool {
-	return slices.ContainsFunc(l.snaps, func(s cover.Snapshot) bool {
+	return slices.ContainsFunc(l.snaps, func(s changelog.Snapshot) bool {
 		return s.ID == l.Snapshot.ID && u.Covers(l.Snapshot.Signed.Key, s.Manifest.Modified)
 	}) || slices.ContainsFunc(l.Segments, func(s object.Segment) bool {
 		return u.Covers(l.repo.JudgeSegment(s).Key, s.Modified)
@@ -172,12 +172,12 @@ func (l *Located) isCoveredBy(u trust.Unverified) bool {
 
 // nearestTo returns the last point up to l that r accepts, or else its newest; nil if it has none.
 func nearestTo(ctx context.Context, r *repo.Repo, l *Located, o Options) *Located {
-	r, err := inventory.Unattended(ctx, r) // all searches share one listing
+	r, err := timeline.UnattendedRepo(ctx, r) // all searches share one listing
 	if err != nil {
 		return nil
 	}
 	near, _, err := LocateListed(ctx, r, Point{Timeline: l.Timeline, Revision: l.Revision}, o)
-	if u, ok := errors.AsType[*cover.Unreachable](err); ok && u.Below > 0 {
+	if u, ok := errors.AsType[*changelog.UnreachableError](err); ok && u.Below > 0 {
 		near, _, err = LocateListed(ctx, r, Point{Timeline: l.Timeline, Revision: u.Below}, o)
 	}
 	if err != nil {

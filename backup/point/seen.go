@@ -6,10 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -18,15 +17,15 @@ import (
 type seenTimes struct {
 	reader
 	listed []object.Segment // with folds
-	snaps  []*manifest.Manifest
+	snaps  []*object.Manifest
 	opened *object.Fold // the one whose members were listed last
 
 	segments []object.Segment // in the order of their last revisions
 	bounds   []seenBound      // in the order of their revisions
 	left     int              // segments that may still be read
 
-	of    string       // the segment that was read last
-	marks []cover.Mark // and its marks
+	of    string           // the segment that was read last
+	marks []changelog.Mark // and its marks
 }
 
 // seenBound records that no later revision had been seen at `after`, and that this one had been at `by`. In
@@ -40,7 +39,7 @@ type seenBound struct {
 // seenReads bounds the segments that one history reads for their time marks alone.
 const seenReads = 500
 
-func newSeenTimes(r reader, segs []object.Segment, snaps []*manifest.Manifest) *seenTimes {
+func newSeenTimes(r reader, segs []object.Segment, snaps []*object.Manifest) *seenTimes {
 	s := &seenTimes{reader: r, listed: segs, snaps: snaps, left: seenReads}
 	s.setBounds(segs)
 	return s
@@ -121,7 +120,7 @@ func (s *seenTimes) whenSeen(ctx context.Context, rev object.Revision) rebuild.T
 }
 
 // marksAround returns the time marks of the segment with a revision, if there is one and it is readable.
-func (s *seenTimes) marksAround(ctx context.Context, rev object.Revision) []cover.Mark {
+func (s *seenTimes) marksAround(ctx context.Context, rev object.Revision) []changelog.Mark {
 	seg, ok := s.segmentWith(rev)
 	if !ok || seg.Fold != nil {
 		return nil

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -15,8 +14,8 @@ func TestSeenTimes(t *testing.T) {
 	segment := func(first, last object.Revision, minute int) object.Segment {
 		return object.Segment{First: first, Last: last, ID: object.NewSnapshotID(at(minute)), Encrypted: true}
 	}
-	snapshot := func(rev object.Revision, minute int) *manifest.Manifest {
-		m := &manifest.Manifest{ID: object.NewSnapshotID(at(minute))}
+	snapshot := func(rev object.Revision, minute int) *object.Manifest {
+		m := &object.Manifest{ID: object.NewSnapshotID(at(minute))}
 		m.Database.Revision, m.Source.Seconds = rev, 30
 		return m
 	}
@@ -24,7 +23,7 @@ func TestSeenTimes(t *testing.T) {
 		segment(11, 20, 10), segment(21, 30, 11),
 		segment(41, 50, 20),
 	},
-		[]*manifest.Manifest{snapshot(35, 15), snapshot(60, 40)})
+		[]*object.Manifest{snapshot(35, 15), snapshot(60, 40)})
 	for rev, want := range map[object.Revision]rebuild.Time{
 		5:  {By: at(10).Add(time.Millisecond)},
 		20: {By: at(10).Add(time.Millisecond)},

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -39,7 +39,7 @@ func (l *Located) Settle(ctx context.Context) error {
 // missing.
 func (l *Located) coverFrom(segs []object.Segment) ([]object.Segment, bool) {
 	m := l.Snapshot
-	return coverBetween(cover.Snapshot{
+	return coverBetween(changelog.Snapshot{
 		Entry:   repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID},
 		Compact: m.Database.CompactRevision,
 	}, segs, l.Revision)
@@ -47,9 +47,9 @@ func (l *Located) coverFrom(segs []object.Segment) ([]object.Segment, bool) {
 
 // coverBetween returns the segments that lead from a snapshot to a revision, and that the store received
 // first.
-func coverBetween(from cover.Snapshot, segs []object.Segment, to object.Revision) ([]object.Segment, bool) {
-	first, _ := cover.Prefer(segs)
-	p, err := cover.Cover([]cover.Snapshot{from}, first, from.Timeline, to)
+func coverBetween(from changelog.Snapshot, segs []object.Segment, to object.Revision) ([]object.Segment, bool) {
+	first, _ := changelog.PreferOldest(segs)
+	p, err := changelog.Cover([]changelog.Snapshot{from}, first, from.Timeline, to)
 	return p.Segments, err == nil
 }
 
@@ -62,7 +62,7 @@ func (l *Located) hintDetour(err error) error {
 	}
 	rest := slices.DeleteFunc(slices.Clone(l.segments),
 		func(s object.Segment) bool { return s.Key == at.Segment || s.Fold != nil && s.Holds(at.Revision) })
-	p, none := cover.Cover(l.snaps, rest, l.Timeline, l.Revision)
+	p, none := changelog.Cover(l.snaps, rest, l.Timeline, l.Revision)
 	if none != nil || p.Snapshot.ID == l.Snapshot.ID {
 		return err
 	}
@@ -77,7 +77,7 @@ const behindTried = 16
 // settleBehind keeps the first readable segments after the point. Their information about leases is optional:
 // damage there must not block earlier restore points.
 func (l *Located) settleBehind(ctx context.Context) error {
-	first, _ := cover.Prefer(l.segments)
+	first, _ := changelog.PreferOldest(l.segments)
 	l.Behind = nil
 	tried := 0
 	for _, s := range first {

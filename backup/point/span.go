@@ -7,12 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -29,7 +28,7 @@ type Span struct {
 	// Complete is the first revision from which on no change is missing.
 	Complete object.Revision `json:"complete_from"`
 	// Snapshot is nil if the segments alone hold the span.
-	Snapshot *manifest.Manifest `json:"-"`
+	Snapshot *object.Manifest `json:"-"`
 	// Segments can include folds.
 	Segments []object.Segment `json:"-"`
 	// Until is the time up to which changes are stored, if the span ends with the newest point.
@@ -38,14 +37,14 @@ type Span struct {
 	Notes []string `json:"-"`
 
 	reader
-	all        []object.Segment     // of the timeline
-	snaps      []*manifest.Manifest // likewise
-	begin, end *Located             // begin is nil if the span begins as early as possible
+	all        []object.Segment   // of the timeline
+	snaps      []*object.Manifest // likewise
+	begin, end *Located           // begin is nil if the span begins as early as possible
 }
 
 // beforeRevision stands for a database as it was before a revision: only segments can lead on from it.
-func beforeRevision(t object.Timeline, rev object.Revision) cover.Snapshot {
-	return cover.Snapshot{Entry: repo.Entry{Timeline: t, Revision: rev - 1}, Compact: cover.Unknown}
+func beforeRevision(t object.Timeline, rev object.Revision) changelog.Snapshot {
+	return changelog.Snapshot{Entry: repo.Entry{Timeline: t, Revision: rev - 1}, Compact: changelog.UnknownCompact}
 }
 
 // Settle compares overlapping segments in the span, as Located.Settle does, and returns its notes.
@@ -115,7 +114,7 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 		return nil, err
 	}
 	since.Without, until.Without = "", ""
-	inv, err := inventory.Of(ctx, r, o.Catalog)
+	inv, err := timeline.InventoryOf(ctx, r, o.Catalog)
 	if err != nil {
 		return nil, err
 	}
@@ -179,9 +178,9 @@ func locateStart(ctx context.Context, r *repo.Repo, since Point, end *Located, o
 // span chooses the objects to read, with one snapshot at most, as each is a separate download.
 func (l *locator) span(end *Located, first object.Revision) (*Span, error) {
 	var best *Span
-	segs, _ := cover.Prefer(l.catalog.SegmentsOf(end.Timeline))
-	consider := func(from cover.Snapshot, complete object.Revision) {
-		p, err := cover.Cover([]cover.Snapshot{from}, segs, end.Timeline, end.Revision)
+	segs, _ := changelog.PreferOldest(l.catalog.SegmentsOf(end.Timeline))
+	consider := func(from changelog.Snapshot, complete object.Revision) {
+		p, err := changelog.Cover([]changelog.Snapshot{from}, segs, end.Timeline, end.Revision)
 		if err != nil {
 			return
 		}
@@ -219,10 +218,10 @@ const spanTried = 16
 // them has every change.
 func (l *locator) spanSnapshots(segs []object.Segment, end *Located,
 	first object.Revision,
-) (found []cover.Snapshot, earliest object.Revision) {
+) (found []changelog.Snapshot, earliest object.Revision) {
 	earliest = end.Revision + 1
-	reach := cover.Reach(segs)
-	complete := func(s cover.Snapshot) object.Revision { return max(first, s.Compact+1) }
+	reach := changelog.Reach(segs)
+	complete := func(s changelog.Snapshot) object.Revision { return max(first, s.Compact+1) }
 	for _, s := range l.snaps {
 		if s.Timeline == end.Timeline && (s.Revision <= end.Revision && reach(s.Revision) >= end.Revision ||
 			s.Revision > end.Revision && s.Compact <= end.Revision) {
@@ -230,14 +229,14 @@ func (l *locator) spanSnapshots(segs []object.Segment, end *Located,
 			earliest = min(earliest, complete(s))
 		}
 	}
-	found = slices.DeleteFunc(found, func(s cover.Snapshot) bool {
+	found = slices.DeleteFunc(found, func(s changelog.Snapshot) bool {
 		return complete(s) > earliest || first > 0 && complete(s) > first
 	})
-	slices.SortFunc(found, func(a, b cover.Snapshot) int {
+	slices.SortFunc(found, func(a, b changelog.Snapshot) int {
 		return cmp.Or(cmp.Compare(b.Revision, a.Revision), cmp.Compare(a.ID, b.ID))
 	})
 	// A still older snapshot only adds segments, and each candidate costs the listing of a fold.
-	if i := slices.IndexFunc(found, func(s cover.Snapshot) bool { return s.Revision < first }); i >= 0 {
+	if i := slices.IndexFunc(found, func(s changelog.Snapshot) bool { return s.Revision < first }); i >= 0 {
 		found = found[:i+1]
 	}
 	return found[:min(len(found), spanTried)], earliest

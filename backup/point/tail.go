@@ -10,8 +10,8 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -48,7 +48,7 @@ func (t *tail) locate(ctx context.Context) (*Located, error) {
 		if len(found) == 0 {
 			return out, t.judgeLoss(out)
 		}
-		if err := t.unfold(ctx, fold.Every); err != nil { // the search widens
+		if err := t.unfold(ctx, repo.EveryFold); err != nil { // the search widens
 			return nil, err
 		}
 		more, err := t.findUnreadable(ctx, t.beside(found, tried*tailTried))
@@ -80,7 +80,7 @@ func (t *tail) beside(bad map[string]error, most int) []object.Segment {
 		}
 	}
 	all = slices.DeleteFunc(all, func(s object.Segment) bool { return s.Last < from || bad[s.Key] != nil })
-	slices.SortFunc(all, cover.ByAge)
+	slices.SortFunc(all, changelog.ByAge)
 	return all[:min(len(all), most)]
 }
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -18,7 +18,7 @@ import (
 // traces are all objects of a repository's timelines, restorable or not.
 type traces struct {
 	catalog  *repo.Catalog
-	recorded []marks.Recorded // also of recorders that have not stored anything yet
+	recorded []coord.Recorded // also of recorders that have not stored anything yet
 }
 
 // currentBeside returns the timeline that continues now if that is another one than t, and zero otherwise:
@@ -99,7 +99,7 @@ func (l *locator) refuseGap(ctx context.Context, found object.Timeline, rev obje
 	}
 	advice := fmt.Sprintf("--timeline %s --to-revision %d selects the other history", found, rev)
 	var nearest []string
-	var u *cover.Unreachable
+	var u *changelog.UnreachableError
 	if errors.As(err, &u) {
 		for _, r := range []object.Revision{u.Below, u.Above} {
 			if r > 0 {

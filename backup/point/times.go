@@ -7,17 +7,17 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 )
 
 // byTime resolves a time to the last revision at or before it.
 func (l *locator) byTime(ctx context.Context) (*Located, error) {
 	if len(l.wellDated()) < len(l.preferred()) { // a part of a fold may be misdated
-		if err := l.unfold(ctx, fold.Every); err != nil {
+		if err := l.unfold(ctx, repo.EveryFold); err != nil {
 			return nil, err
 		}
 	}
@@ -32,8 +32,8 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 		}
 		marks = append(marks, more...)
 	}
-	m, err := cover.Resolve(l.windows, marks, l.point.Timeline, l.point.Time, l.Now)
-	if e, ok := errors.AsType[*cover.UndatedError](err); ok && l.point.OrEarlier && !e.Gap {
+	m, err := changelog.ResolveTime(l.windows, marks, l.point.Timeline, l.point.Time, l.Now)
+	if e, ok := errors.AsType[*changelog.UndatedError](err); ok && l.point.OrEarlier && !e.Gap {
 		l.notes = append(l.notes, fmt.Sprintf("%v, and the first is used", e))
 		return l.cover(ctx, e.Timeline, e.Before)
 	}
@@ -53,15 +53,15 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 
 // nameMarks returns the times that are known from manifests, recorders' marks and names of segments. A
 // segment's name has the time at which it was closed in milliseconds, rounded down.
-func (l *locator) nameMarks() []cover.Mark {
-	var marks []cover.Mark
-	add := func(kind cover.MarkKind, t object.Timeline, rev object.Revision, at time.Time) {
-		marks = append(marks, cover.Mark{Timeline: t, Revision: rev, Time: at, Kind: kind})
+func (l *locator) nameMarks() []changelog.Mark {
+	var marks []changelog.Mark
+	add := func(kind changelog.MarkKind, t object.Timeline, rev object.Revision, at time.Time) {
+		marks = append(marks, changelog.Mark{Timeline: t, Revision: rev, Time: at, Kind: kind})
 	}
 	for _, s := range l.snaps {
-		kind, at := cover.Sampled, seenAt(l.manifests[s.ID])
-		if at.Sub(s.Time()) > cover.Precision { // its stream was long, or its clock ahead of the store's
-			kind = cover.Streamed
+		kind, at := changelog.MarkSampled, seenAt(l.manifests[s.ID])
+		if at.Sub(s.Time()) > changelog.TimePrecision { // its stream was long, or its clock ahead of the store's
+			kind = changelog.MarkStreamed
 		}
 		add(kind, s.Timeline, s.Revision, at)
 	}
@@ -70,59 +70,61 @@ func (l *locator) nameMarks() []cover.Mark {
 		closed := s.ID.Time().Add(time.Millisecond)
 		if s.Timeline != line { // here the log begins
 			line = s.Timeline
-			add(cover.Closed, line, s.First-1, closed)
+			add(changelog.MarkClosed, line, s.First-1, closed)
 		}
-		add(cover.Closed, line, s.Last, closed)
+		add(changelog.MarkClosed, line, s.Last, closed)
 	}
 	for _, rec := range l.recorded {
 		if !rec.Time.IsZero() {
-			add(cover.Sampled, rec.Timeline, rec.Through, rec.Time)
+			add(changelog.MarkSampled, rec.Timeline, rec.Through, rec.Time)
 		}
 	}
 	return marks
 }
 
-func (l *locator) wellDated() []object.Segment { return cover.WellDated(l.preferred(), l.point.Time) }
+func (l *locator) wellDated() []object.Segment {
+	return changelog.WellDated(l.preferred(), l.point.Time)
+}
 
 // outsideBy is longer than a segment stays open: an earlier time is refused without a download.
 const outsideBy = time.Hour
 
 // outside reports whether the time is certainly before or after everything recorded.
-func (l *locator) outside(marks []cover.Mark) bool {
-	byTime := func(a, b cover.Mark) int { return a.Time.Compare(b.Time) }
+func (l *locator) outside(marks []changelog.Mark) bool {
+	byTime := func(a, b changelog.Mark) int { return a.Time.Compare(b.Time) }
 	return len(marks) == 0 || l.point.Time.After(slices.MaxFunc(marks, byTime).Time) ||
 		l.point.Time.Before(slices.MinFunc(marks, byTime).Time.Add(-outsideBy))
 }
 
 // nearMax bounds the segments on either side of a time that are read to find the end of a catch-up.
-const nearMax = 16 * cover.NearDefault
+const nearMax = 16 * changelog.NearDefault
 
 // segmentMarks reads the time marks of the segments near the time. If some are unreadable, it tries again
 // without them. It reads more if the recorder was behind, and so has marked the time in a later segment.
-func (l *locator) segmentMarks(ctx context.Context) ([]cover.Mark, error) {
-	for near := cover.NearDefault; ; near *= 4 {
+func (l *locator) segmentMarks(ctx context.Context) ([]changelog.Mark, error) {
+	for near := changelog.NearDefault; ; near *= 4 {
 		dated := l.wellDated()
-		segs := cover.Near(dated, l.point.Time, near)
+		segs := changelog.SegmentsNear(dated, l.point.Time, near)
 		all, bad, err := l.readMarks(ctx, segs)
 		if err != nil {
 			return nil, err
 		}
 		isBehind := func(s object.Segment) bool {
 			return s.ID.Time().After(l.point.Time) && !hasKey(segs, s.Key) &&
-				!slices.ContainsFunc(all, func(m cover.Mark) bool {
+				!slices.ContainsFunc(all, func(m changelog.Mark) bool {
 					return m.Timeline == s.Timeline && m.Time.After(l.point.Time)
 				})
 		}
 		if len(bad) == 0 && (near >= nearMax || !slices.ContainsFunc(lastOfEach(dated), isBehind)) {
 			return all, nil
 		}
-		if err := l.unfold(ctx, fold.Every); err != nil { // the search widens
+		if err := l.unfold(ctx, repo.EveryFold); err != nil { // the search widens
 			return nil, err
 		}
 		before := l.windows
 		l.leaveOut(bad)
 		spared := slices.EqualFunc(before, l.windows,
-			func(a, b cover.Window) bool { return a.From == b.From && a.To == b.To })
+			func(a, b changelog.Window) bool { return a.From == b.From && a.To == b.To })
 		for _, s := range segs {
 			if why := bad[s.Key]; why != nil && spared {
 				l.notes = append(l.notes,
@@ -145,7 +147,7 @@ func lastOfEach(segs []object.Segment) []object.Segment {
 // readMarks returns the time marks of sorted segments, and the problems of the unreadable ones. Where two
 // overlap, the second recorder has read those revisions late.
 func (l *locator) readMarks(ctx context.Context, segs []object.Segment,
-) (all []cover.Mark, bad map[string]error, _ error) {
+) (all []changelog.Mark, bad map[string]error, _ error) {
 	if err := requireIdentity(segs, l.Identities); err != nil {
 		return nil, nil, err
 	}
@@ -160,7 +162,7 @@ func (l *locator) readMarks(ctx context.Context, segs []object.Segment,
 		if err != nil {
 			return nil, nil, WantingSegment(ctx, err)
 		}
-		isLate := func(m cover.Mark) bool { return m.Kind == cover.Noted && m.Revision < read[s.Timeline] }
+		isLate := func(m changelog.Mark) bool { return m.Kind == changelog.MarkNoted && m.Revision < read[s.Timeline] }
 		all = append(all, slices.DeleteFunc(marks, isLate)...)
 		read[s.Timeline] = max(read[s.Timeline], s.Last)
 	}
@@ -168,13 +170,13 @@ func (l *locator) readMarks(ctx context.Context, segs []object.Segment,
 }
 
 // preferred returns, for the timelines in question, the segments that the store received first; see
-// cover.Prefer.
+// changelog.PreferOldest.
 func (l *locator) preferred() (all []object.Segment) {
 	last := object.Timeline{}
 	for _, w := range l.windows { // by timeline
 		if w.Timeline != last {
 			last = w.Timeline
-			first, _ := cover.Prefer(l.catalog.SegmentsOf(last))
+			first, _ := changelog.PreferOldest(l.catalog.SegmentsOf(last))
 			all = append(all, first...)
 		}
 	}
@@ -184,5 +186,5 @@ func (l *locator) preferred() (all []object.Segment) {
 // leaveOut removes segments from the search.
 func (l *locator) leaveOut(bad map[string]error) {
 	l.catalog = l.catalog.WithoutSegments(func(s object.Segment) bool { return bad[s.Key] != nil })
-	l.windows = cover.Windows(l.snaps, l.catalog.Segments)
+	l.windows = changelog.Windows(l.snaps, l.catalog.Segments)
 }

@@ -5,21 +5,21 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/internal/term"
 )
 
 // coverMoment is cover for a time. Users, roles and alarms change without a revision, so a snapshot from
 // after that time is the last resort, even if it has the very revision.
-func (l *locator) coverMoment(ctx context.Context, m cover.Moment) (*Located, error) {
+func (l *locator) coverMoment(ctx context.Context, m changelog.Moment) (*Located, error) {
 	nearest, err := l.cover(ctx, m.Timeline, m.Revision)
 	if err != nil || !nearest.Snapshot.ID.Time().After(l.point.Time) {
 		return nearest, err
 	}
 	all := l.snaps
 	earlier := slices.DeleteFunc(slices.Clone(all),
-		func(s cover.Snapshot) bool { return s.ID.Time().After(l.point.Time) })
+		func(s changelog.Snapshot) bool { return s.ID.Time().After(l.point.Time) })
 	if !l.servesMoment(ctx, earlier, m) {
 		nearest.Notes = append(nearest.Notes, fmt.Sprintf(
 			"no earlier backup leads to that time: users and roles are those of %s",
@@ -38,14 +38,14 @@ func (l *locator) coverMoment(ctx context.Context, m cover.Moment) (*Located, er
 
 // servesMoment reports whether the snapshots lead to a moment without anything that failed a verification.
 // Results that cannot be read count as none: the objects are checked when they are used.
-func (l *locator) servesMoment(ctx context.Context, snaps []cover.Snapshot, m cover.Moment) bool {
-	p, err := cover.Cover(snaps, l.catalog.Segments, m.Timeline, m.Revision)
+func (l *locator) servesMoment(ctx context.Context, snaps []changelog.Snapshot, m changelog.Moment) bool {
+	p, err := changelog.Cover(snaps, l.catalog.Segments, m.Timeline, m.Revision)
 	if err != nil {
 		return false
 	}
 	check, checked, _ := l.repo.Marks().Verification(ctx, p.Snapshot.ID)
 	ranges, _ := l.repo.Marks().VerifiedRanges(ctx, m.Timeline)
-	return (!checked || check.OK) && !slices.ContainsFunc(ranges, func(r marks.VerifiedRange) bool {
+	return (!checked || check.OK) && !slices.ContainsFunc(ranges, func(r coord.VerifiedRange) bool {
 		return !r.OK && r.Last > p.Snapshot.Revision && r.First <= m.Revision
 	})
 }

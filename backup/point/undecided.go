@@ -8,11 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -35,7 +34,7 @@ type Choice struct {
 	Point        Point
 }
 
-func newChoice(label string, side lineage.Side, p Point) Choice {
+func newChoice(label string, side timeline.Side, p Point) Choice {
 	p.Timeline = side.Timeline
 	return Choice{Label: label, State: side.String(), Seen: side.Time, Point: p}
 }
@@ -43,7 +42,7 @@ func newChoice(label string, side lineage.Side, p Point) Choice {
 // Choose is CheckDecided and LocateListed, from one listing. It is for callers that act on the point, and so
 // also refuses it with a [*RevokedError] or an [*OlderUsersError].
 func Choose(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *repo.Catalog, error) {
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err == nil {
 		err = CheckDecided(ctx, inv.Repo, p)
 	}
@@ -69,14 +68,14 @@ func CheckDecided(ctx context.Context, r *repo.Repo, p Point) error {
 	if p.Timeline != (object.Timeline{}) || p.ID != "" && p.ID != Newest {
 		return r.Trust().Newer()
 	}
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err == nil {
 		err = cmp.Or(r.Trust().Newer(), inv.History.Newer())
 	}
 	if err != nil || inv.Unattended || !inv.History.Established() {
 		return err
 	}
-	breaks := slices.DeleteFunc(inv.History.Open(), func(b lineage.Break) bool { return !b.After.BackedUp() })
+	breaks := slices.DeleteFunc(inv.History.Open(), func(b timeline.Break) bool { return !b.After.BackedUp() })
 	switch {
 	case len(breaks) > 0:
 		return checkBreaks(ctx, inv.Repo, breaks, p)
@@ -91,14 +90,14 @@ func (p Point) isNewest() bool {
 }
 
 // checkBreaks passes a point that only the earlier history has.
-func checkBreaks(ctx context.Context, r *repo.Repo, breaks []lineage.Break, p Point) error {
+func checkBreaks(ctx context.Context, r *repo.Repo, breaks []timeline.Break, p Point) error {
 	before := breaks[0].Before
 	if !p.Time.IsZero() && !p.Time.After(before.Time) && p.Time.Before(breaks[0].Began) {
 		return nil
 	}
 	if p.Revision != 0 {
 		l, err := Locate(ctx, r, p, Options{})
-		isAfter := func(b lineage.Break) bool { return b.After.Timeline == l.Timeline }
+		isAfter := func(b timeline.Break) bool { return b.After.Timeline == l.Timeline }
 		if err == nil && !slices.ContainsFunc(breaks, isAfter) {
 			return nil
 		}
@@ -112,13 +111,13 @@ func checkBreaks(ctx context.Context, r *repo.Repo, breaks []lineage.Break, p Po
 		choices = append(choices, newChoice("after the break", b.After, p))
 	}
 	return fail.Refused(&UndecidedError{Cause: breaks[0].Cause, Choices: choices},
-		hint.F("if the new history is intended, accept it with `%s`", hint.Parse(lineage.AcceptCommand)))
+		hint.F("if the new history is intended, accept it with `%s`", hint.Parse(timeline.AcceptCommand)))
 }
 
 // checkRecorded fails if another timeline was recorded after the default one was last seen. That happens
 // when a restore is given up, or when the restored cluster has no backup. A timeline after an open break does
 // not count: the default is meant to lie before it.
-func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error {
+func checkRecorded(ctx context.Context, inv *timeline.Inventory, p Point) error {
 	main, err := inv.Default(ctx)
 	if err != nil || main.Manifest == nil {
 		return err
@@ -128,14 +127,14 @@ func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error
 		return err
 	}
 	all, err := readLastRecorded(ctx, inv)
-	all = slices.DeleteFunc(all, func(m marks.Recorded) bool {
-		isAfter := func(b lineage.Break) bool { return b.After.Timeline == m.Timeline }
+	all = slices.DeleteFunc(all, func(m coord.Recorded) bool {
+		isAfter := func(b timeline.Break) bool { return b.After.Timeline == m.Timeline }
 		return m.Ended != "" || !m.Time.After(end.Time) || slices.ContainsFunc(inv.History.Open(), isAfter)
 	})
 	if len(all) == 0 {
 		return err
 	}
-	last := slices.MaxFunc(all, func(a, b marks.Recorded) int { return a.Time.Compare(b.Time) }).Timeline
+	last := slices.MaxFunc(all, func(a, b coord.Recorded) int { return a.Time.Compare(b.Time) }).Timeline
 	if last == end.Timeline {
 		return nil
 	}
@@ -157,7 +156,7 @@ func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error
 }
 
 // readLastRecorded returns the recorders' marks, with the time of the last segment where that is later.
-func readLastRecorded(ctx context.Context, inv *inventory.Inventory) ([]marks.Recorded, error) {
+func readLastRecorded(ctx context.Context, inv *timeline.Inventory) ([]coord.Recorded, error) {
 	closed := closingTimes(repo.WithoutForgedSegments(inv.Repo, inv.Catalog).Segments)
 	all, err := ReadRecorded(ctx, inv.Repo, inv.Catalog)
 	for i, m := range all {

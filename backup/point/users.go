@@ -6,11 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -62,9 +61,9 @@ func (l *Located) AskForUsers(ctx context.Context, consent UsersConsent) error {
 }
 
 // compareUsers sets OlderUsers, with a note.
-func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, recorded []marks.Recorded,
+func (l *Located) compareUsers(ctx context.Context, inv *timeline.Inventory, recorded []coord.Recorded,
 ) error {
-	i := slices.IndexFunc(recorded, func(m marks.Recorded) bool { return m.Timeline == l.Timeline })
+	i := slices.IndexFunc(recorded, func(m coord.Recorded) bool { return m.Timeline == l.Timeline })
 	isSnapshotAlone := l.asked.ID != "" && l.asked.Revision == 0 && l.Snapshot.MadeFrom == nil
 	if i < 0 && len(l.segments) == 0 && l.unlocking.locked == "" || isSnapshotAlone {
 		return nil
@@ -73,17 +72,17 @@ func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, re
 	if err != nil {
 		return fmt.Errorf("read the changes of users: %w", err)
 	}
-	own, older := lineage.UsersOf(l.Snapshot), &OlderUsersError{Snapshot: l.Snapshot.ID}
+	own, older := timeline.UsersOf(l.Snapshot), &OlderUsersError{Snapshot: l.Snapshot.ID}
 	switch {
 	case len(later) > 0 && l.mayFollow(later[0]):
 		older.Seen = later[0].By.At
-		on := slices.IndexFunc(later, func(c lineage.UsersChange) bool { return c.WasEnabled })
+		on := slices.IndexFunc(later, func(c timeline.UsersChange) bool { return c.WasEnabled })
 		older.needsConsent = own.Enabled || on >= 0
 		older.Unprotected = !own.Enabled && on >= 0 && l.mayFollow(later[on])
 	case len(later) > 0, i < 0, recorded[i].AuthRevision <= own.AuthRevision:
 		return nil
 	default: // the mark does not say when
-		marked, err := lineage.MarkedUsers(ctx, l.repo, l.Timeline)
+		marked, err := timeline.MarkedUsers(ctx, l.repo, l.Timeline)
 		isLast := l.Revision == l.Top && l.asked.Time.IsZero()
 		if err != nil || !marked.Follows(own) || !isLast && !l.Rebuilt() {
 			return err
@@ -96,13 +95,13 @@ func (l *Located) compareUsers(ctx context.Context, inv *inventory.Inventory, re
 
 // laterUsers returns the changes of users that the point's snapshot lacks, oldest first. Recorders note those
 // that they see. Two snapshots show the others.
-func (l *Located) laterUsers(ctx context.Context, inv *inventory.Inventory) ([]lineage.UsersChange, error) {
+func (l *Located) laterUsers(ctx context.Context, inv *timeline.Inventory) ([]timeline.UsersChange, error) {
 	noted, err := inv.UsersChanges(ctx, l.Timeline)
 	if err != nil {
 		return nil, err
 	}
-	users, seen := lineage.UsersOf(l.Snapshot), lineage.PositionOf(l.Snapshot)
-	isHeld := func(c lineage.UsersChange) bool { return !c.Follows(users) }
+	users, seen := timeline.UsersOf(l.Snapshot), timeline.PositionOf(l.Snapshot)
+	isHeld := func(c timeline.UsersChange) bool { return !c.Follows(users) }
 	later := slices.DeleteFunc(slices.Clone(noted), isHeld)
 	backups, err := inv.Read(ctx, slices.DeleteFunc(inv.On(l.Timeline), func(e repo.Entry) bool {
 		// A snapshot as it was taken is right for its revision, unless another one of that revision differs.
@@ -116,17 +115,17 @@ func (l *Located) laterUsers(ctx context.Context, inv *inventory.Inventory) ([]l
 		if b.Problem != nil || m.MadeFrom != nil {
 			continue
 		}
-		c := lineage.UsersChange{Users: lineage.UsersOf(m), After: seen, By: lineage.PositionOf(m)}
+		c := timeline.UsersChange{Users: timeline.UsersOf(m), After: seen, By: timeline.PositionOf(m)}
 		c.WasEnabled, seen = c.Enabled, c.By
 		if !isHeld(c) {
-			users, later = c.Users, lineage.WithChange(later, c)
+			users, later = c.Users, timeline.WithUsersChange(later, c)
 		}
 	}
 	return later, nil
 }
 
 // mayFollow reports whether the cluster may have had a change of users at the point.
-func (l *Located) mayFollow(c lineage.UsersChange) bool {
+func (l *Located) mayFollow(c timeline.UsersChange) bool {
 	switch {
 	case l.Revision != c.After.Revision:
 		return l.Revision > c.After.Revision

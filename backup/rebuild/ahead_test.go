@@ -12,12 +12,12 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 )
 
 // TestAhead: many small segments are fetched at once, so that a store's latency does not add up. The result
@@ -34,7 +34,7 @@ func TestAhead(t *testing.T) {
 	var mu sync.Mutex
 	waiting, all := 0, make(chan struct{})
 	var dead bool
-	hooks := faults.Hooks{Before: func(ctx context.Context, op, key string) error {
+	hooks := storetest.Hooks{Before: func(ctx context.Context, op, key string) error {
 		if op != "get" || !strings.Contains(key, ".chg.") {
 			return nil
 		}
@@ -45,7 +45,7 @@ func TestAhead(t *testing.T) {
 		away := dead
 		mu.Unlock()
 		if away {
-			return faults.Dead(op, key)
+			return storetest.DeadError(op, key)
 		}
 		select {
 		case <-all:
@@ -60,7 +60,7 @@ func TestAhead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), faults.Wrap(st, hooks), "main"))
+	r, err := repotest.TrustingAnybody(repo.Open(t.Context(), storetest.WithHooks(st, hooks), "main"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestAhead(t *testing.T) {
 	}
 	// The hash that a name has signed is compared at the object's end, so nothing may lie beyond it.
 	cat.Segments[70].Size--
-	if _, err := run(); !errors.Is(err, changes.ErrDamaged) {
+	if _, err := run(); !errors.Is(err, changelog.ErrDamaged) {
 		t.Errorf("longer than listed: %v", err)
 	}
 	cat.Segments[70].Size++

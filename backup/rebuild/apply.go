@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"maps"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/logindex"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 )
 
 // applier brings one file to the target.
@@ -22,7 +21,7 @@ type applier struct {
 	res    Result
 	leases leases
 	stored []dbfile.Lease // the snapshot's
-	events seam.Succession
+	events timeline.Succession
 	// next is what Advance keeps beside the result; nil in other rebuilds.
 	next *Checkpoint
 }
@@ -36,7 +35,7 @@ func (a *applier) applySegments(ctx context.Context) error {
 		return err
 	}
 	a.resume()
-	return readSegments(ctx, a.segs, logindex.Question{}, a.applyRecord, func(Segment) error {
+	return readSegments(ctx, a.segs, changelog.IndexQuestion{}, a.applyRecord, func(Segment) error {
 		a.reportProgress()
 		return contradiction(a.edit.EndSegment())
 	})
@@ -76,18 +75,18 @@ func (a *applier) prepare(ctx context.Context) (err error) {
 const progressEvery = 1 << 12
 
 // applyRecord applies one record, or notes one that is not an event.
-func (a *applier) applyRecord(r *changes.Record) error {
+func (a *applier) applyRecord(r *changelog.Record) error {
 	switch r.Kind {
-	case changes.KindEvent:
+	case changelog.KindEvent:
 		return a.applyEvent(r.Event)
-	case changes.KindTime:
+	case changelog.KindTime:
 		a.res.When.addMark(r.Time, a.opts.Target)
 		if a.next != nil {
 			a.next.LastMark = r.Time.Time
 		}
-	case changes.KindLeases:
+	case changelog.KindLeases:
 		a.addLeases(r.Leases)
-	case changes.KindProof:
+	case changelog.KindProof:
 		if r.Proof.Revision > a.opts.Target || r.Proof.CompactRevision < a.res.CompactRevision {
 			return nil
 		}
@@ -181,8 +180,8 @@ func (a *applier) readLaterLeases(ctx context.Context) {
 			return
 		}
 		later := map[int64]int64{}
-		err := eachRecord(ctx, s, func(r *changes.Record) error {
-			if r.Kind == changes.KindLeases {
+		err := eachRecord(ctx, s, func(r *changelog.Record) error {
+			if r.Kind == changelog.KindLeases {
 				addTTLs(later, r.Leases)
 			}
 			return nil

@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 )
 
 // lazyRecords is how many earlier records a lazy edit compares its events with.
@@ -21,9 +21,9 @@ func (a *applier) checkSuccession(ctx context.Context) error {
 		case a.opts.Edit.Lazy:
 			return a.events.Finish(ctx, f, lazyRecords)
 		case from != nil: // lazy edits have appended the earlier events
-			return seam.CheckFile(ctx, f, from.Snapshot, a.opts.Target)
+			return timeline.CheckSuccession(ctx, f, from.Snapshot, a.opts.Target)
 		}
-		return a.events.Finish(ctx, f, seam.Whole)
+		return a.events.Finish(ctx, f, timeline.AllRecords)
 	})
 }
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
@@ -24,7 +24,7 @@ type Checkpoint struct {
 	When     Time      `json:"when,omitzero"`
 	LastMark time.Time `json:"last_mark,omitzero"`
 	// Proof is the newest one; nil if there was none.
-	Proof *changes.Proof `json:"proof,omitempty"`
+	Proof *changelog.Proof `json:"proof,omitempty"`
 
 	// Known and Gone are the TTLs of leases that exist and that have ended. Used were attached to keys.
 	Known map[int64]int64 `json:"leases,omitempty"`
@@ -32,7 +32,7 @@ type Checkpoint struct {
 	Used  []int64         `json:"leases_used,omitempty"`
 	// Pending begins with the first list of leases that was seen after Revision. Its effect depends on the
 	// target, so it and all later ones are kept in order.
-	Pending []changes.Leases `json:"leases_pending,omitempty"`
+	Pending []changelog.Leases `json:"leases_pending,omitempty"`
 }
 
 // Advance appends the records of whole segments to a file, and returns the next checkpoint. o.From is
@@ -96,7 +96,7 @@ func (a *applier) resume() {
 		a.res.When = Time{After: from.LastMark}
 	}
 	if from.Proof != nil {
-		a.res.Proofs = []changes.Proof{*from.Proof}
+		a.res.Proofs = []changelog.Proof{*from.Proof}
 	}
 	a.leases = newLeases(nil, from.Snapshot, a.opts.Target)
 	maps.Copy(a.leases.known, from.Known)
@@ -110,7 +110,7 @@ func (a *applier) resume() {
 }
 
 // addLeases adds leases that the recorder saw, or keeps them for a later target.
-func (a *applier) addLeases(seen changes.Leases) {
+func (a *applier) addLeases(seen changelog.Leases) {
 	if a.next == nil || len(a.next.Pending) == 0 && seen.Revision <= a.opts.Target {
 		a.leases.addSeen(seen)
 		return

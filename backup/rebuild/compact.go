@@ -8,7 +8,7 @@ import (
 	"io"
 	"os"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
@@ -24,7 +24,7 @@ type Full struct {
 	// Size is the file's length with the trailer.
 	Size int64
 	// Proof is a recorded hash that the new file was found to have; nil if none can be compared with it.
-	Proof *changes.Proof
+	Proof *changelog.Proof
 }
 
 // Compact makes a full snapshot out of a file that To has made: without the history that etcd's compaction at

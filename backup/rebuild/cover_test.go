@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
@@ -197,7 +197,7 @@ func TestStranger(t *testing.T) {
 				Segments: []rebuild.Segment{seg},
 			})
 			var at *rebuild.SegmentError
-			if !errors.Is(err, changes.ErrDamaged) || !errors.As(err, &at) || at.Segment != "other" {
+			if !errors.Is(err, changelog.ErrDamaged) || !errors.As(err, &at) || at.Segment != "other" {
 				t.Fatalf("got %v, want damage of segment other", err)
 			}
 		})

@@ -8,8 +8,8 @@ import (
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
 )
 
@@ -51,8 +51,8 @@ func TestTwoHistories(t *testing.T) {
 		o := rebuild.Options{Path: lost.file(t, base, compact), Target: target, Segments: segs}
 		f := open(t, o.Path)
 		got["Get"] = nil
-		for _, err := range keys.Get(t.Context(), keys.Point{File: f, Segments: segs, Revision: target},
-			keys.Prefix("another")) {
+		for _, err := range query.Get(t.Context(), query.Point{File: f, Segments: segs, Revision: target},
+			query.Prefix("another")) {
 			got["Get"] = err
 		}
 		f.Close()

@@ -14,17 +14,16 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
 	"etcd-steward/integration/lab"
 )
 
 // state returns the model's keys of a range at a revision, in order.
-func (h *history) state(rev int64, r keys.Range) (out []string) {
+func (h *history) state(rev int64, r query.Range) (out []string) {
 	live := map[string]change{}
 	for _, c := range h.changes {
 		if c.rev > rev {
@@ -64,10 +63,10 @@ func TestGet(t *testing.T) {
 	rng := newRand(t)
 	h := newHistory()
 	h.random(rng, 300)
-	ranges := []keys.Range{
+	ranges := []query.Range{
 		{Key: []byte("key-07")},
 		{Key: []byte("none")},
-		keys.Prefix("key-1"), keys.Prefix(""),
+		query.Prefix("key-1"), query.Prefix(""),
 		{Key: []byte("key-11"), End: []byte("key-23")},
 		{Key: []byte("key-30"), End: []byte{0}},
 	}
@@ -76,12 +75,12 @@ func TestGet(t *testing.T) {
 		base := max(compact, 1) + rng.Int64N(h.rev-max(compact, 1))
 		target := max(compact, 1) + rng.Int64N(h.rev-max(compact, 1)+1)
 		f := open(t, h.file(t, base, compact))
-		p := keys.Point{
+		p := query.Point{
 			File: f, Segments: randomCover(t, rng, h, base, h.rev),
 			Revision: revision.Revision(target), Budget: 1 << (10 + rng.IntN(8)),
 		}
 		for _, r := range ranges {
-			if d := gocmp.Diff(h.state(target, r), all(t, keys.Get(t.Context(), p, r))); d != "" {
+			if d := gocmp.Diff(h.state(target, r), all(t, query.Get(t.Context(), p, r))); d != "" {
 				t.Fatalf("snapshot %d compacted at %d, revision %d, %s..%s, budget %d (-want +got):\n%s",
 					base, compact, target, r.Key, r.End, p.Budget, d)
 			}
@@ -96,9 +95,9 @@ func TestGetRefuses(t *testing.T) {
 	h.random(newRand(t), 100)
 	f := open(t, h.file(t, 60, 30))
 	defer f.Close()
-	for target, want := range map[revision.Revision]error{29: keys.ErrCompacted, 90: damage.ErrMissingRevisions} {
+	for target, want := range map[revision.Revision]error{29: query.ErrCompacted, 90: damage.ErrMissingRevisions} {
 		n := 0
-		for _, err := range keys.Get(t.Context(), keys.Point{File: f, Revision: target}, keys.Prefix("")) {
+		for _, err := range query.Get(t.Context(), query.Point{File: f, Revision: target}, query.Prefix("")) {
 			if n++; !errors.Is(err, want) {
 				t.Errorf("revision %d: got %v, want %v", target, err, want)
 			}
@@ -120,7 +119,7 @@ func TestHistory(t *testing.T) {
 	}
 	f := open(t, h.file(t, 100, 30))
 	defer f.Close()
-	o := keys.HistoryOptions{
+	o := query.HistoryOptions{
 		File: f, When: func(_ context.Context, r revision.Revision) rebuild.Time {
 			return rebuild.Time{By: at(1000 + int64(r))}
 		}, First: 40, Last: 180,
@@ -129,7 +128,7 @@ func TestHistory(t *testing.T) {
 			h.segment(t, 151, 200, marks...),
 		},
 	}
-	r := keys.Prefix("key-1")
+	r := query.Prefix("key-1")
 	var want []string
 	for _, c := range h.changes {
 		if !r.Has([]byte(c.key)) || c.rev < 40 || c.rev > 180 {
@@ -144,7 +143,7 @@ func TestHistory(t *testing.T) {
 		want = append(want, fmt.Sprintln(c.rev, c.sub, c.tombstone, c.key, when))
 	}
 	got := func() (out []string) {
-		for c, err := range keys.History(t.Context(), o, r) {
+		for c, err := range query.History(t.Context(), o, r) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -159,7 +158,7 @@ func TestHistory(t *testing.T) {
 	if o.Budget = 1; len(got()) != len(want) {
 		t.Error("changes are lost when none may wait")
 	}
-	for range keys.History(t.Context(), o, r) {
+	for range query.History(t.Context(), o, r) {
 		break // ends cleanly
 	}
 }
@@ -177,7 +176,7 @@ func TestDiff(t *testing.T) {
 	f := open(t, h.file(t, 4, 0))
 	defer f.Close()
 	point := func(rev revision.Revision) iter.Seq2[revision.KeyValue, error] {
-		return keys.Get(t.Context(), keys.Point{File: f, Revision: rev}, keys.Prefix(""))
+		return query.Get(t.Context(), query.Point{File: f, Revision: rev}, query.Prefix(""))
 	}
 	text := func(kv *revision.KeyValue) string {
 		if kv == nil {
@@ -188,7 +187,7 @@ func TestDiff(t *testing.T) {
 	diff := func(a, b iter.Seq2[revision.KeyValue, error],
 		same func(a, b *revision.KeyValue) bool,
 	) (out []string) {
-		for d, err := range keys.Diff(a, b, same) {
+		for d, err := range query.Diff(a, b, same) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -201,11 +200,11 @@ func TestDiff(t *testing.T) {
 		same func(a, b *revision.KeyValue) bool
 		want []string
 	}{
-		{2, 4, keys.Identical, []string{"a 1 -", "b 1 2", "c - 2", "d 1 1"}},
-		{2, 4, keys.SameValue, []string{"a 1 -", "b 1 2", "c - 2"}},
-		{4, 2, keys.SameValue, []string{"a - 1", "b 2 1", "c 2 -"}},
-		{1, 2, keys.SameValue, []string{"a - 1", "b - 1", "d - 1"}},
-		{3, 3, keys.Identical, nil},
+		{2, 4, query.Identical, []string{"a 1 -", "b 1 2", "c - 2", "d 1 1"}},
+		{2, 4, query.SameValue, []string{"a 1 -", "b 1 2", "c - 2"}},
+		{4, 2, query.SameValue, []string{"a - 1", "b 2 1", "c 2 -"}},
+		{1, 2, query.SameValue, []string{"a - 1", "b - 1", "d - 1"}},
+		{3, 3, query.Identical, nil},
 	} {
 		if d := gocmp.Diff(tc.want, diff(point(tc.a), point(tc.b), tc.same)); d != "" {
 			t.Errorf("%d to %d (-want +got):\n%s", tc.a, tc.b, d)
@@ -217,7 +216,7 @@ func TestDiff(t *testing.T) {
 		}
 	}
 	var last error
-	for _, err := range keys.Diff(broken, point(1), keys.Identical) {
+	for _, err := range query.Diff(broken, point(1), query.Identical) {
 		last = err
 	}
 	if last == nil {
@@ -240,7 +239,7 @@ func TestDiffLive(t *testing.T) {
 	segs := rec.until(t, at)
 	f := open(t, snap)
 	defer f.Close()
-	p := keys.Point{
+	p := query.Point{
 		File: f, Segments: segs, Revision: revision.Revision(at),
 		Budget: 64 << 10,
 	}
@@ -251,8 +250,8 @@ func TestDiffLive(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	for d, err := range keys.Diff(keys.Get(t.Context(), p, keys.Prefix("")),
-		keys.Live(t.Context(), cli, keys.Prefix(""), 0), keys.Identical) {
+	for d, err := range query.Diff(query.Get(t.Context(), p, query.Prefix("")),
+		query.Live(t.Context(), cli, query.Prefix(""), 0), query.Identical) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -266,7 +265,7 @@ func TestDiffLive(t *testing.T) {
 	if _, err := cli.Compact(t.Context(), at+1, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
-	for _, err := range keys.Live(t.Context(), cli, keys.Prefix(""), at) {
+	for _, err := range query.Live(t.Context(), cli, query.Prefix(""), at) {
 		if err == nil {
 			t.Error("a compacted revision was read")
 		}
@@ -283,7 +282,7 @@ func TestMarks(t *testing.T) {
 		h.segment(t, 51, 90), h.segment(t, 61, 90, seenAt(61, at(90))),
 	}
 	got, err := rebuild.Marks(t.Context(), segs)
-	want := []cover.Mark{
+	want := []changelog.Mark{
 		{Timeline: timeline, Revision: 20, Time: at(100)},
 		{Timeline: timeline, Revision: 30, Time: at(200)},
 		{Timeline: timeline, Revision: 61, Time: at(90)},
@@ -294,7 +293,7 @@ func TestMarks(t *testing.T) {
 	bad := content(t, h.changes, 11, 30, seenAt(20, at(100)))
 	bad[len(bad)-1] ^= 1
 	if _, err := rebuild.Marks(t.Context(), []rebuild.Segment{segment("bad", 11, 30, bad)}); !errors.Is(err,
-		changes.ErrDamaged) {
+		changelog.ErrDamaged) {
 		t.Errorf("a damaged segment: %v", err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
 )
@@ -44,7 +44,7 @@ func newLeases(have []dbfile.Lease, snapshot, target revision.Revision) leases {
 }
 
 // addSeen adds leases that the recorder saw.
-func (l *leases) addSeen(seen changes.Leases) {
+func (l *leases) addSeen(seen changelog.Leases) {
 	switch {
 	case seen.Revision > l.target:
 		addTTLs(l.later, seen)
@@ -66,7 +66,7 @@ func (l *leases) addSeen(seen changes.Leases) {
 }
 
 // addTTLs adds the TTLs of leases that were seen too late to prove that they existed at the target.
-func addTTLs(ttls map[int64]int64, seen changes.Leases) {
+func addTTLs(ttls map[int64]int64, seen changelog.Leases) {
 	for _, x := range seen.Leases {
 		if x.Granted > 0 {
 			ttls[x.ID] = x.Granted

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 )
@@ -34,16 +34,16 @@ func rebuildLeases(b *testing.B, n int64, revoked bool) time.Duration {
 	h.txn(put1("first", 0))
 	marks := []mark{leasesSeen(h.rev, true)}
 	var before []dbfile.Lease
-	var after []changes.Lease
+	var after []changelog.Lease
 	for id := int64(1); id <= n; id++ {
 		if revoked {
 			before = append(before, dbfile.Lease{ID: id, TTL: 5000})
 			continue
 		}
 		h.txn(put1(fmt.Sprint("key", id), id))
-		after = append(after, changes.Lease{ID: id, Granted: 5000})
+		after = append(after, changelog.Lease{ID: id, Granted: 5000})
 	}
-	for part := range slices.Chunk(after, changes.MaxLeases) {
+	for part := range slices.Chunk(after, changelog.MaxLeases) {
 		marks = append(marks, leasesSeen(h.rev, false, part...))
 	}
 	h.txn(put1("last", 0))

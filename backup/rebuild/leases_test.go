@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
@@ -30,7 +30,7 @@ func TestLeases(t *testing.T) {
 	for i := range 20 {
 		h.txn(put1(fmt.Sprint("more", i), 0))
 	}
-	lease := func(id, ttl int64) changes.Lease { return changes.Lease{ID: id, Granted: ttl, Remaining: 1} }
+	lease := func(id, ttl int64) changelog.Lease { return changelog.Lease{ID: id, Granted: ttl, Remaining: 1} }
 	have := []dbfile.Lease{{ID: 1, TTL: 100}, {ID: 2, TTL: 200}, {ID: 10, TTL: 1000}}
 	for name, tc := range map[string]struct {
 		marks   []mark
@@ -100,7 +100,7 @@ func TestLeasesBehind(t *testing.T) {
 	for range 10 {
 		h.txn(put1("c", 0))
 	}
-	list := leasesSeen(2, true, changes.Lease{ID: 10, Granted: 15}, changes.Lease{ID: 30, Granted: 30})
+	list := leasesSeen(2, true, changelog.Lease{ID: 10, Granted: 15}, changelog.Lease{ID: 30, Granted: 30})
 	list.after = 6
 	behind := content(t, h.changes, 6, 8, list)
 	for name, tc := range map[string]struct {
@@ -148,8 +148,8 @@ func TestLeasesOfRewind(t *testing.T) {
 			50: 500,
 		}},
 		"with the log": {
-			[]rebuild.Segment{h.segment(t, 2, 8, leasesSeen(4, true, changes.Lease{ID: 20, Granted: 200}),
-				leasesSeen(8, true, changes.Lease{ID: 30, Granted: 300}))},
+			[]rebuild.Segment{h.segment(t, 2, 8, leasesSeen(4, true, changelog.Lease{ID: 20, Granted: 200}),
+				leasesSeen(8, true, changelog.Lease{ID: 30, Granted: 300}))},
 			map[int64]int64{20: 200, 30: 300},
 		},
 	} {

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 )
 
 // TestMemory: the heap does not grow with a segment or a transaction. Here one transaction is one segment of
@@ -28,11 +28,11 @@ func TestMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	w, err := changes.NewSealWriter(out, nil)
+	w, err := changelog.NewSealWriter(out, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	enc, err := changes.NewEncoder(w, changes.Header{
+	enc, err := changelog.NewEncoder(w, changelog.Header{
 		ClusterID: timeline.Cluster, Timeline: timeline, First: 2, Last: 2, Events: events,
 		EtcdVersion: "3.6.16", Host: "h", Steward: "s", Created: time.Unix(1, 0).UTC(),
 	})
@@ -42,7 +42,7 @@ func TestMemory(t *testing.T) {
 			Key: key, CreateRevision: 2, ModRevision: 2,
 			Version: 1, Value: value,
 		})}
-		err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})
+		err = enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: ev})
 	}
 	if err == nil {
 		err = enc.Close()
@@ -54,12 +54,12 @@ func TestMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	seg := object.Segment{Key: "large", Timeline: timeline, First: 2, Last: 2}
-	open := func(context.Context) (*changes.Segment, error) {
+	open := func(context.Context) (*changelog.Segment, error) {
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, err
 		}
-		return changes.NewSegment(f, seg, nil)
+		return changelog.NewSegment(f, seg, nil)
 	}
 	db := newHistory().file(t, 1, 0)
 	high := heapPeak()

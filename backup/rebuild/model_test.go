@@ -15,12 +15,12 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 )
 
@@ -213,27 +213,27 @@ func (h *history) file(t testing.TB, rev, c int64, leases ...dbfile.Lease) strin
 // mark is a record that is not an event, placed after the events of a revision.
 type mark struct {
 	after int64
-	rec   changes.Record
+	rec   changelog.Record
 }
 
-func leasesSeen(rev int64, complete bool, ls ...changes.Lease) mark {
-	return mark{rev, changes.Record{
-		Kind:   changes.KindLeases,
-		Leases: changes.Leases{Revision: revision.Revision(rev), Complete: complete, Leases: ls},
+func leasesSeen(rev int64, complete bool, ls ...changelog.Lease) mark {
+	return mark{rev, changelog.Record{
+		Kind:   changelog.KindLeases,
+		Leases: changelog.Leases{Revision: revision.Revision(rev), Complete: complete, Leases: ls},
 	}}
 }
 
 func seenAt(rev int64, at time.Time) mark {
-	return mark{rev, changes.Record{
-		Kind: changes.KindTime,
-		Time: changes.TimeMark{Revision: revision.Revision(rev), Time: at},
+	return mark{rev, changelog.Record{
+		Kind: changelog.KindTime,
+		Time: changelog.TimeMark{Revision: revision.Revision(rev), Time: at},
 	}}
 }
 
 func proof(rev, compact int64, hash uint32) mark {
-	return mark{rev, changes.Record{
-		Kind: changes.KindProof,
-		Proof: changes.Proof{
+	return mark{rev, changelog.Record{
+		Kind: changelog.KindProof,
+		Proof: changelog.Proof{
 			Revision: revision.Revision(rev), CompactRevision: revision.Revision(compact),
 			Hash: hash, MemberID: 7,
 		},
@@ -245,7 +245,7 @@ func content(t testing.TB, all []change, first, last int64, marks ...mark) []byt
 	t.Helper()
 	all = slices.DeleteFunc(slices.Clone(all), func(c change) bool { return c.rev < first || c.rev > last })
 	var buf bytes.Buffer
-	enc, err := changes.NewEncoder(&buf, changes.Header{
+	enc, err := changelog.NewEncoder(&buf, changelog.Header{
 		ClusterID: timeline.Cluster, Timeline: timeline, First: revision.Revision(first),
 		Last:   revision.Revision(last),
 		Events: int64(len(all)), EtcdVersion: "3.6.16", Host: "h", Steward: "s",
@@ -255,7 +255,7 @@ func content(t testing.TB, all []change, first, last int64, marks ...mark) []byt
 		t.Fatal(err)
 	}
 	for i, c := range all {
-		put(t, enc, changes.Record{Kind: changes.KindEvent, Event: c.event()})
+		put(t, enc, changelog.Record{Kind: changelog.KindEvent, Event: c.event()})
 		if i+1 < len(all) && all[i+1].rev == c.rev {
 			continue
 		}
@@ -271,7 +271,7 @@ func content(t testing.TB, all []change, first, last int64, marks ...mark) []byt
 	return buf.Bytes()
 }
 
-func put(t testing.TB, enc *changes.Encoder, r changes.Record) {
+func put(t testing.TB, enc *changelog.Encoder, r changelog.Record) {
 	t.Helper()
 	if err := enc.Add(&r); err != nil {
 		t.Fatal(err)
@@ -283,16 +283,16 @@ func segment(name string, first, last int64, content []byte) rebuild.Segment {
 	s := object.Segment{
 		Key: name, Timeline: timeline, First: revision.Revision(first), Last: revision.Revision(last),
 	}
-	return rebuild.Segment{Segment: s, Open: func(context.Context) (*changes.Segment, error) {
+	return rebuild.Segment{Segment: s, Open: func(context.Context) (*changelog.Segment, error) {
 		var buf bytes.Buffer
-		w, err := changes.NewSealWriter(&buf, nil)
+		w, err := changelog.NewSealWriter(&buf, nil)
 		if err == nil {
 			_, err = w.Write(content)
 		}
 		if err = errors.Join(err, w.Close()); err != nil {
 			return nil, err
 		}
-		return changes.NewSegment(io.NopCloser(&buf), s, nil)
+		return changelog.NewSegment(io.NopCloser(&buf), s, nil)
 	}}
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"iter"
 
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/logindex"
 )
 
 func namesOf(segs []Segment) []object.Segment {
@@ -18,8 +18,8 @@ func namesOf(segs []Segment) []object.Segment {
 }
 
 // outlined is unfolded, and adds its outline to each segment that a question does not need whole.
-func outlined(ctx context.Context, segs []Segment, q logindex.Question) iter.Seq[Segment] {
-	var search *logindex.Search
+func outlined(ctx context.Context, segs []Segment, q changelog.IndexQuestion) iter.Seq[Segment] {
+	var search *changelog.IndexSearch
 	if len(segs) > 0 && segs[0].origin != nil && q.Wants != nil {
 		search = q.Search(ctx, segs[0].origin.repo, segs[0].origin.identities, namesOf(segs))
 	}
@@ -38,7 +38,7 @@ func outlined(ctx context.Context, segs []Segment, q logindex.Question) iter.Seq
 			return true
 		}
 		for s := range unfolded(ctx, segs) {
-			if batch = append(batch, s); len(batch) == fold.BatchSize && !flush() {
+			if batch = append(batch, s); len(batch) == repo.FoldBatchSize && !flush() {
 				return
 			}
 		}

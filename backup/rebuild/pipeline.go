@@ -10,9 +10,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/logindex"
 )
 
 const (
@@ -35,27 +34,27 @@ const (
 
 // chunk is a run of a segment's records, copied out of its decoder.
 type chunk struct {
-	records []changes.Record
+	records []changelog.Record
 	data    []byte        // the events' values
 	err     error         // after the records; io.EOF means that the segment is undamaged
 	used    chan struct{} // of a chunk that grew for a large event: closed when it was applied
 }
 
 // fits reports whether the chunk has room for the record. An empty chunk always has.
-func (c *chunk) fits(rec *changes.Record) bool {
-	return len(c.records) == 0 || len(c.records) < chunkBytes/256 && rec.Kind != changes.KindLeases &&
-		(rec.Kind != changes.KindEvent || len(c.data)+len(rec.Event.Value) <= chunkBytes)
+func (c *chunk) fits(rec *changelog.Record) bool {
+	return len(c.records) == 0 || len(c.records) < chunkBytes/256 && rec.Kind != changelog.KindLeases &&
+		(rec.Kind != changelog.KindEvent || len(c.data)+len(rec.Event.Value) <= chunkBytes)
 }
 
-func (c *chunk) add(rec *changes.Record) {
+func (c *chunk) add(rec *changelog.Record) {
 	r, start := *rec, len(c.data)
 	r.Event.Value, r.Leases.Leases = nil, nil // in the decoder's buffers, perhaps of an earlier record
 	switch rec.Kind {
-	case changes.KindEvent:
+	case changelog.KindEvent:
 		// it grows only for the first event, so earlier values stay valid
 		c.data = append(c.data, rec.Event.Value...)
 		r.Event.Value = c.data[start:]
-	case changes.KindLeases:
+	case changelog.KindLeases:
 		r.Leases.Leases = slices.Clone(rec.Leases.Leases)
 	}
 	c.records = append(c.records, r)
@@ -77,7 +76,7 @@ type pipeline struct {
 }
 
 // startPipeline begins to decode. The pipeline ends with its segments, with ctx, or with close.
-func startPipeline(ctx context.Context, segs []Segment, q logindex.Question) *pipeline {
+func startPipeline(ctx context.Context, segs []Segment, q changelog.IndexQuestion) *pipeline {
 	ctx, stop := context.WithCancel(ctx)
 	p := &pipeline{
 		stop: stop, outs: make(chan decoding, segmentsAhead), ahead: make(chan struct{}, segmentsAhead),
@@ -137,7 +136,7 @@ func (p *pipeline) fetchSmall(ctx context.Context, segs iter.Seq[Segment], queue
 				fetched <- from.prefetch(ctx, name)
 				<-requests
 			})
-			s.Open = func(ctx context.Context) (*changes.Segment, error) {
+			s.Open = func(ctx context.Context) (*changelog.Segment, error) {
 				select {
 				case open := <-fetched:
 					memory.Release(name.Size)
@@ -169,7 +168,7 @@ func (p *pipeline) decode(ctx context.Context, s Segment, out chan<- *chunk) {
 		return
 	}
 	c := p.newChunk()
-	err := eachRecord(ctx, s, func(rec *changes.Record) error {
+	err := eachRecord(ctx, s, func(rec *changelog.Record) error {
 		if !c.fits(rec) {
 			if err := c.send(ctx, out); err != nil {
 				return err
@@ -227,8 +226,8 @@ func (p *pipeline) release(c *chunk) {
 
 // readSegments visits the records of segments in order, ahead of which it decodes, and calls ended after each
 // segment. It returns a SegmentError for the segment at fault.
-func readSegments(ctx context.Context, segs []Segment, q logindex.Question,
-	visit func(*changes.Record) error, ended func(Segment) error,
+func readSegments(ctx context.Context, segs []Segment, q changelog.IndexQuestion,
+	visit func(*changelog.Record) error, ended func(Segment) error,
 ) (err error) {
 	p := startPipeline(ctx, segs, q)
 	defer p.close()
@@ -258,12 +257,12 @@ func readSegments(ctx context.Context, segs []Segment, q logindex.Question,
 
 // readSegment visits one segment's records. at is the revision of the last event.
 func (p *pipeline) readSegment(chunks <-chan *chunk, at *revision.Revision,
-	visit func(*changes.Record) error,
+	visit func(*changelog.Record) error,
 ) error {
 	for c := range chunks {
 		for i := range c.records {
 			r := &c.records[i]
-			if r.Kind == changes.KindEvent {
+			if r.Kind == changelog.KindEvent {
 				*at = r.Event.Revision
 			}
 			if err := visit(r); err != nil {
@@ -283,7 +282,7 @@ func (p *pipeline) readSegment(chunks <-chan *chunk, at *revision.Revision,
 }
 
 // eachRecord reads one segment to its end.
-func eachRecord(ctx context.Context, s Segment, visit func(*changes.Record) error) (err error) {
+func eachRecord(ctx context.Context, s Segment, visit func(*changelog.Record) error) (err error) {
 	recs, err := s.Open(ctx)
 	if err != nil {
 		return err

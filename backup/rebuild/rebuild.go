@@ -1,21 +1,10 @@
-// Package rebuild brings the db file of a full snapshot to another revision with the change log, exactly:
-// whatever etcd's HashKV covers is then byte for byte as the cluster had it at that revision, and the leases
-// that keys are attached to exist.
-//
-// It checks that the log continues the snapshot without a hole, that both agree where they overlap, and that
-// the result has the hash that a member gave, if one is recorded. It does not choose the snapshot and the
-// segments (backup/changes/cover does). Authentication, alarms and members stay those of the snapshot. It
-// makes no data directory (restore does). After an error, discard the file.
-//
-// Beside the list of segments, memory does not grow with the file, the log, a segment or a transaction: it
-// stays below 100 MB, or some fifteen times the largest event (etcd's own limit for one is 1.5 MiB).
 package rebuild
 
 import (
 	"context"
 	"fmt"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
@@ -78,10 +67,10 @@ type Result struct {
 	Assumed []int64
 	// Proof is the recorded hash that the file was found to have; nil if the log holds none for it, or with
 	// NoProof.
-	Proof *changes.Proof
+	Proof *changelog.Proof
 	// Proofs are the newest recorded hashes that can be compared with the file, in order of their revisions,
 	// at most 1024.
-	Proofs []changes.Proof
+	Proofs []changelog.Proof
 }
 
 // To rebuilds. It reads every segment to its end, which alone shows that it is undamaged.
@@ -110,7 +99,7 @@ func To(ctx context.Context, o Options) (res Result, err error) {
 }
 
 // Prove compares the file's hashes with recorded ones and names the first that differs. It only reads.
-func Prove(ctx context.Context, path string, proofs []changes.Proof) error {
+func Prove(ctx context.Context, path string, proofs []changelog.Proof) error {
 	return dbfile.Read(path, func(f *dbfile.File) error {
 		for _, p := range proofs {
 			got, err := f.HashKV(ctx, p.Revision, p.CompactRevision)

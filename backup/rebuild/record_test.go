@@ -16,16 +16,16 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 )
 
-// recorder is the simplest recorder: a watch of all keys, with a segment for every few events.
-type recorder struct {
+// simpleRecorder is the simplest recorder: a watch of all keys, with a segment for every few events.
+type simpleRecorder struct {
 	t      testing.TB
 	dir    string
 	cli    *clientv3.Client
@@ -43,9 +43,9 @@ type recorder struct {
 }
 
 // record watches everything from a revision until the test ends.
-func record(t testing.TB, cli *clientv3.Client, from int64, eventsPerSegment int) *recorder {
+func record(t testing.TB, cli *clientv3.Client, from int64, eventsPerSegment int) *simpleRecorder {
 	t.Helper()
-	r := &recorder{
+	r := &simpleRecorder{
 		t: t, dir: t.TempDir(), cli: cli, events: eventsPerSegment, rev: from - 1,
 		done: make(chan struct{}),
 	}
@@ -65,13 +65,13 @@ func record(t testing.TB, cli *clientv3.Client, from int64, eventsPerSegment int
 	return r
 }
 
-func (r *recorder) fail(err error) {
+func (r *simpleRecorder) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = errors.Join(r.err, err)
 }
 
-func (r *recorder) take(resp clientv3.WatchResponse) {
+func (r *simpleRecorder) take(resp clientv3.WatchResponse) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, ev := range resp.Events {
@@ -105,20 +105,20 @@ func (r *recorder) take(resp clientv3.WatchResponse) {
 }
 
 // received returns the newest revision that the watch has brought.
-func (r *recorder) received() int64 {
+func (r *simpleRecorder) received() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.rev
 }
 
-func (r *recorder) widestDeletion() int64 {
+func (r *simpleRecorder) widestDeletion() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.widest
 }
 
 // flush makes a segment of the pending events and marks.
-func (r *recorder) flush() {
+func (r *simpleRecorder) flush() {
 	if len(r.pending) == 0 {
 		return
 	}
@@ -130,7 +130,7 @@ func (r *recorder) flush() {
 			keep = append(keep, m)
 			continue
 		}
-		if m.rec.Kind != changes.KindTime { // a time mark stands at its revision; the others may come later
+		if m.rec.Kind != changelog.KindTime { // a time mark stands at its revision; the others may come later
 			m.after = max(m.after, first)
 		}
 		now = append(now, m)
@@ -148,37 +148,37 @@ func sealed(t testing.TB, dir string, first, last int64, content []byte) rebuild
 		Key: path, Timeline: timeline, First: revision.Revision(first), Last: revision.Revision(last),
 	}
 	var buf bytes.Buffer
-	w, err := changes.NewSealWriter(&buf, nil)
+	w, err := changelog.NewSealWriter(&buf, nil)
 	if err == nil {
 		_, err = w.Write(content)
 	}
 	if err = errors.Join(err, w.Close(), os.WriteFile(path, buf.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	return rebuild.Segment{Segment: seg, Open: func(context.Context) (*changes.Segment, error) {
+	return rebuild.Segment{Segment: seg, Open: func(context.Context) (*changelog.Segment, error) {
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, err
 		}
-		return changes.NewSegment(f, seg, nil)
+		return changelog.NewSegment(f, seg, nil)
 	}}
 }
 
 // look records the leases.
-func (r *recorder) look(t testing.TB) {
+func (r *simpleRecorder) look(t testing.TB) {
 	t.Helper()
 	resp, err := r.cli.Leases(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ls []changes.Lease
+	var ls []changelog.Lease
 	for _, l := range resp.Leases {
 		ttl, err := r.cli.TimeToLive(t.Context(), l.ID)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if ttl.TTL >= 0 {
-			ls = append(ls, changes.Lease{ID: int64(l.ID), Granted: ttl.GrantedTTL, Remaining: ttl.TTL})
+			ls = append(ls, changelog.Lease{ID: int64(l.ID), Granted: ttl.GrantedTTL, Remaining: ttl.TTL})
 		}
 	}
 	r.mu.Lock()
@@ -187,7 +187,7 @@ func (r *recorder) look(t testing.TB) {
 }
 
 // until waits until a revision was seen, and returns all segments up to it.
-func (r *recorder) until(t testing.TB, rev int64) []rebuild.Segment {
+func (r *simpleRecorder) until(t testing.TB, rev int64) []rebuild.Segment {
 	t.Helper()
 	lab.Eventually(t.(lab.T), 5*time.Minute, fmt.Sprintf("revision %d is recorded", rev), func() error {
 		r.mu.Lock()

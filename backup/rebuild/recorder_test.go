@@ -10,15 +10,15 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/changestest"
-	"etcd-steward/backup/changes/cover"
-	liverecord "etcd-steward/backup/changes/record"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	livesnapshot "etcd-steward/backup/snapshot"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 
@@ -35,7 +35,7 @@ func TestRecorded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rec, err := liverecord.New(liverecord.Options{
+	rec, err := recorder.New(recorder.Options{
 		Repo: r, Cluster: livesnapshot.Cluster{Access: probe.Access{Endpoints: c.Endpoints()}},
 		Recipients: []age.Recipient{s.id.Recipient()},
 		SpoolDir:   filepath.Join(t.TempDir(), "spool"), Host: "test", Flush: 200 * time.Millisecond,
@@ -88,7 +88,7 @@ func TestRecorded(t *testing.T) {
 	}
 	line := rec.Status().Timeline
 	for _, target := range []int64{int64(base) + 1, (int64(base) + rev) / 2, last} {
-		plan, err := cover.Cover([]cover.Snapshot{{Entry: repo.Entry{Timeline: line, Revision: base}}},
+		plan, err := changelog.Cover([]changelog.Snapshot{{Entry: repo.Entry{Timeline: line, Revision: base}}},
 			cat.Segments, line, object.Revision(target))
 		if err != nil {
 			t.Fatal(err)

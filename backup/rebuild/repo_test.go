@@ -11,14 +11,13 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 // shelf is a repository in a directory, with encrypted segments.
@@ -53,7 +52,7 @@ func newShelf(t *testing.T) shelf {
 func (s shelf) put(t *testing.T, first, last int64, content []byte) string {
 	t.Helper()
 	var buf bytes.Buffer
-	w, err := changes.NewSealWriter(&buf, []age.Recipient{s.id.Recipient()})
+	w, err := changelog.NewSealWriter(&buf, []age.Recipient{s.id.Recipient()})
 	if err == nil {
 		_, err = w.Write(content)
 	}
@@ -87,8 +86,8 @@ func TestFromRepo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	snap := cover.Snapshot{Entry: repo.Entry{Timeline: timeline, Revision: 30}, Compact: 10}
-	plan, err := cover.Cover([]cover.Snapshot{snap}, cat.Segments, timeline, 150)
+	snap := changelog.Snapshot{Entry: repo.Entry{Timeline: timeline, Revision: 30}, Compact: 10}
+	plan, err := changelog.Cover([]changelog.Snapshot{snap}, cat.Segments, timeline, 150)
 	if err != nil || len(plan.Segments) != 3 {
 		t.Fatalf("%+v, %v", plan, err)
 	}

@@ -11,16 +11,15 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/logindex"
 )
 
 // openFunc opens a segment. The caller closes it.
-type openFunc = func(ctx context.Context) (*changes.Segment, error)
+type openFunc = func(ctx context.Context) (*changelog.Segment, error)
 
 // Segment is a part of the change log that is opened when it is needed.
 type Segment struct {
@@ -31,7 +30,7 @@ type Segment struct {
 	// unlisted marks a placeholder: Open returns why the next segments could not be listed.
 	unlisted bool
 	// outline, if set, is visited in place of the segment.
-	outline *logindex.Outline
+	outline *changelog.Outline
 }
 
 // origin is a repository with the identities that decrypt its segments.
@@ -45,8 +44,8 @@ type origin struct {
 func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []Segment {
 	from, out := &origin{r, identities}, make([]Segment, len(segs))
 	for i, s := range segs {
-		out[i] = Segment{s, func(ctx context.Context) (*changes.Segment, error) {
-			return changes.OpenSegment(ctx, r, s, identities)
+		out[i] = Segment{s, func(ctx context.Context) (*changelog.Segment, error) {
+			return changelog.OpenSegment(ctx, r, s, identities)
 		}, from, false, nil}
 	}
 	return out
@@ -63,7 +62,7 @@ func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
 	return func(yield func(Segment) bool) {
 		for batch, err := range repo.InBatches(ctx, from.repo, names) {
 			if err != nil {
-				failed := func(context.Context) (*changes.Segment, error) { return nil, err }
+				failed := func(context.Context) (*changelog.Segment, error) { return nil, err }
 				yield(Segment{Open: failed, unlisted: true})
 				return
 			}
@@ -78,12 +77,12 @@ func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
 
 // prefetch reads the whole object, and returns how to open what was read.
 func (o *origin) prefetch(ctx context.Context, s object.Segment) openFunc {
-	data, err := logindex.ReadWhole(ctx, o.repo, s)
-	return func(context.Context) (*changes.Segment, error) {
+	data, err := changelog.ReadWhole(ctx, o.repo, s)
+	return func(context.Context) (*changelog.Segment, error) {
 		if err != nil {
 			return nil, err
 		}
-		seg, err := changes.NewSegment(io.NopCloser(bytes.NewReader(data)), s, o.identities)
+		seg, err := changelog.NewSegment(io.NopCloser(bytes.NewReader(data)), s, o.identities)
 		if err != nil {
 			return nil, fmt.Errorf("open segment %s: %w", s.Key, err)
 		}

@@ -3,11 +3,10 @@ package rebuild
 import (
 	"context"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/logindex"
-	"etcd-steward/internal/progress"
+	"etcd-steward/internal/term"
 )
 
 // StreamOptions say what Stream reads.
@@ -17,29 +16,29 @@ type StreamOptions struct {
 	// After and Last bound the events: those of the revisions After+1 to Last, none of which may be missing.
 	After, Last revision.Revision
 	// Question, if it has Wants, lets Stream visit the outline of a segment in its place.
-	Question logindex.Question
+	Question changelog.IndexQuestion
 }
 
 // Stream visits the events of a range of revisions, each once and in order, and all other records of the
 // segments as they come. A record is valid during the call. Trust what was visited only after Stream returns
 // without error: a segment's damage shows at its end.
-func Stream(ctx context.Context, o StreamOptions, visit func(*changes.Record) error) error {
+func Stream(ctx context.Context, o StreamOptions, visit func(*changelog.Record) error) error {
 	segs, err := needed(o.Segments, o.After, o.Last)
 	if err != nil {
 		return err
 	}
 	q, done, total := o.Question, 0, 0
 	for _, s := range segs {
-		total += fold.Count(s.Segment)
+		total += repo.CountSegments(s.Segment)
 	}
 	report := func() {
 		if q.Wants != nil {
-			progress.Of(ctx).Step("search", done, total)
+			term.ProgressOf(ctx).Step("search", done, total)
 		}
 	}
 	report()
-	return readSegments(ctx, segs, q, func(r *changes.Record) error {
-		if rev := r.Event.Revision; r.Kind == changes.KindEvent && (rev <= o.After || rev > o.Last) {
+	return readSegments(ctx, segs, q, func(r *changelog.Record) error {
+		if rev := r.Event.Revision; r.Kind == changelog.KindEvent && (rev <= o.After || rev > o.Last) {
 			return nil
 		}
 		return visit(r)

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/revision"
 )
 
@@ -21,11 +20,11 @@ type Time struct {
 
 // Close reports whether By is the time of the change itself, and not only a bound.
 func (t Time) Close() bool {
-	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= cover.Precision
+	return !t.By.IsZero() && !t.After.IsZero() && t.By.Sub(t.After) <= changelog.TimePrecision
 }
 
 // addMark adds a time mark to the time of revision r.
-func (t *Time) addMark(m changes.TimeMark, r revision.Revision) {
+func (t *Time) addMark(m changelog.TimeMark, r revision.Revision) {
 	switch {
 	case !t.By.IsZero(): // an overlapping segment's says nothing new
 	case m.Revision < r:
@@ -36,11 +35,11 @@ func (t *Time) addMark(m changes.TimeMark, r revision.Revision) {
 }
 
 // newestProofs returns the proofs in order of their revisions, each once, at most proofsMax.
-func newestProofs(all []changes.Proof) []changes.Proof {
-	slices.SortStableFunc(all, func(a, b changes.Proof) int {
+func newestProofs(all []changelog.Proof) []changelog.Proof {
+	slices.SortStableFunc(all, func(a, b changelog.Proof) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
 	})
-	all = slices.CompactFunc(all, func(a, b changes.Proof) bool {
+	all = slices.CompactFunc(all, func(a, b changelog.Proof) bool {
 		return a.Revision == b.Revision && a.CompactRevision == b.CompactRevision && a.Hash == b.Hash
 	})
 	return slices.Clone(all[max(0, len(all)-proofsMax):])
@@ -49,20 +48,20 @@ func newestProofs(all []changes.Proof) []changes.Proof {
 // marksMax bounds what Marks returns: ten a second for a day.
 const marksMax = 1 << 20
 
-// Marks reads the time marks of segments, for cover.Resolve. The segments need not be contiguous, nor of one
+// Marks reads the time marks of segments, for changelog.ResolveTime. The segments need not be contiguous, nor of one
 // timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first mark
-// stands twice has only cover.Confirmed ones.
-func Marks(ctx context.Context, segs []Segment) (marks []cover.Mark, err error) {
+// stands twice has only changelog.MarkConfirmed ones.
+func Marks(ctx context.Context, segs []Segment) (marks []changelog.Mark, err error) {
 	for _, s := range segs {
 		from := len(marks)
-		err := eachRecord(ctx, s, func(r *changes.Record) error {
-			if r.Kind != changes.KindTime {
+		err := eachRecord(ctx, s, func(r *changelog.Record) error {
+			if r.Kind != changelog.KindTime {
 				return nil
 			}
 			if len(marks) == marksMax {
 				return fmt.Errorf("more than %d time marks", marksMax)
 			}
-			marks = append(marks, cover.Mark{
+			marks = append(marks, changelog.Mark{
 				Timeline: s.Timeline, Revision: r.Time.Revision,
 				Time: r.Time.Time,
 			})
@@ -73,7 +72,7 @@ func Marks(ctx context.Context, segs []Segment) (marks []cover.Mark, err error) 
 		}
 		if own := marks[from:]; len(own) > 1 && own[0] == own[1] {
 			for i := range own {
-				own[i].Kind = cover.Confirmed
+				own[i].Kind = changelog.MarkConfirmed
 			}
 		}
 	}

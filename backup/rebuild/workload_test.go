@@ -24,7 +24,7 @@ type workload struct {
 	t       *testing.T
 	cluster *lab.Cluster
 	cli     *clientv3.Client
-	rec     *recorder
+	rec     *simpleRecorder
 	keys    int
 	burst   int // the most keys that are put and deleted at once
 	rev     atomic.Int64

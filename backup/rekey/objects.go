@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -62,8 +60,8 @@ func (r *run) occupied(ctx context.Context, err error) error {
 // rekeyInBatches rekeys sorted segments and the members of folds. Members that were removed since the listing
 // are a problem, as a single segment is.
 func (r *run) rekeyInBatches(ctx context.Context, sorted []object.Segment) error {
-	for group := range fold.Groups(sorted, fold.BatchSize) {
-		batch, err := repo.UnfoldRemaining(ctx, r.From, group, fold.Every)
+	for group := range repo.GroupSegments(sorted, repo.FoldBatchSize) {
+		batch, err := repo.UnfoldRemaining(ctx, r.From, group, repo.EveryFold)
 		if err == nil {
 			err = r.rekeySegments(ctx, batch, segmentWorkers)
 		}
@@ -81,7 +79,7 @@ func (r *run) rekeyInBatches(ctx context.Context, sorted []object.Segment) error
 
 // recordRemoved records a problem if the batch lacks a member of the fold f.
 func (r *run) recordRemoved(ctx context.Context, f object.Segment, batch []object.Segment) error {
-	if fold.Complete(f, fold.MembersIn(f, batch)) {
+	if repo.IsFoldComplete(f, repo.FoldMembersIn(f, batch)) {
 		return nil
 	}
 	return r.record(ctx, &r.result.Segments, f.Key, outcome{},
@@ -175,11 +173,11 @@ func splitOverlaps(sorted []object.Segment) (apart, overlapping []object.Segment
 			top = s
 		}
 	}
-	slices.SortFunc(overlapping, cover.ByAge)
+	slices.SortFunc(overlapping, changelog.ByAge)
 	return apart, overlapping
 }
 
-type listedKit = sealed.Named[object.KitName]
+type listedKit = object.Named[object.KitName]
 
 func kitManifests(c *repo.Catalog) []listedKit {
 	return slices.DeleteFunc(slices.Clone(c.Kits), func(l listedKit) bool { return !l.ID.Manifest })
@@ -192,7 +190,7 @@ func (r *run) rekeyKit(ctx context.Context, l listedKit) error {
 }
 
 func (r *run) putKit(ctx context.Context, l listedKit) (outcome, error) {
-	from, to := kits.Of(r.From.Documents()), kits.Of(r.To.Documents())
+	from, to := kit.StoreOf(r.From.Documents()), kit.StoreOf(r.To.Documents())
 	k, err := from.Inspect(ctx, l)
 	if err == nil {
 		err = r.From.Trust().Accept(fmt.Sprintf("node kit %s of %s", k.ID, k.Host), k.Signed, k.Host)

@@ -14,14 +14,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -93,7 +93,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	backups, kits := lineage.WithArchive(catalog).Backups(), kitManifests(catalog)
+	backups, kits := timeline.WithArchive(catalog).Backups(), kitManifests(catalog)
 	apart, overlapping := splitOverlaps(catalog.Segments)
 	for _, e := range backups {
 		r.total += e.Data.Size
@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 			verify.Damage{Key: lost.Manifest.Key, Problem: repo.ErrNoData.Error()})
 	}
 	for _, step := range []func() error{
-		func() error { return keep.Copy(ctx, r.From.Documents(), r.To.Documents(), backups, true) },
+		func() error { return retention.CopyKeeps(ctx, r.From.Documents(), r.To.Documents(), backups, true) },
 		func() error { return each(ctx, backups, backupWorkers, r.rekeyBackup) },
 		func() error { return r.rekeyInBatches(ctx, apart) },
 		func() error { return r.rekeySegments(ctx, overlapping, 1) },
@@ -166,7 +166,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.there = lineage.WithArchive(there)
+	r.there = timeline.WithArchive(there)
 	return catalog, nil
 }
 

@@ -15,12 +15,12 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 	"etcd-steward/internal/fail"
 )
 
@@ -29,7 +29,7 @@ import (
 func TestKilledAfterEveryWrite(t *testing.T) {
 	r := newRig(t)
 	want := r.payloads(r.st, r.old, r.fresh)
-	r.st = faults.Wrap(r.st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+	r.st = storetest.WithHooks(r.st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 		if op == "put" || op == "delete" {
 			t.Errorf("%s %s in the source", op, key)
 		}
@@ -38,10 +38,10 @@ func TestKilledAfterEveryWrite(t *testing.T) {
 	for writes := int64(1); ; writes++ {
 		to := repotest.StoreOf(t)
 		var done atomic.Int64
-		_, err := Run(t.Context(), r.options(faults.Wrap(to, faults.Hooks{
+		_, err := Run(t.Context(), r.options(storetest.WithHooks(to, storetest.Hooks{
 			After: func(_ context.Context, op, key string) error {
 				if op == "put" && done.Add(1) >= writes {
-					return faults.Dead(op, key)
+					return storetest.DeadError(op, key)
 				}
 				return nil
 			},
@@ -134,7 +134,7 @@ func TestVouchesForNothingNew(t *testing.T) {
 func TestKitNeedsItsHost(t *testing.T) {
 	r := newRig(t)
 	ctx, to := t.Context(), repotest.StoreOf(t)
-	if _, _, err := kits.Of(r.open(r.st, r.admin).Documents()).Put(ctx, "m1", []byte("evil"),
+	if _, _, err := kit.StoreOf(r.open(r.st, r.admin).Documents()).Put(ctx, "m1", []byte("evil"),
 		[]age.Recipient{r.old.Recipient()}, time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -144,15 +144,15 @@ func TestKitNeedsItsHost(t *testing.T) {
 		t.Fatalf("got %+v", out)
 	}
 	r.checkReadable(to)
-	from, rekeyed := kits.Of(o.From.Documents()), kits.Of(r.open(to, r.m1).Documents())
+	from, rekeyed := kit.StoreOf(o.From.Documents()), kit.StoreOf(r.open(to, r.m1).Documents())
 	k := must(rekeyed.Find(ctx, "m1", ""))
 	k.SHA256[0] ^= 1
-	if err := kits.Of(r.open(repotest.StoreOf(t), r.admin).Documents()).PutRekeyed(ctx, from, k,
+	if err := kit.StoreOf(r.open(repotest.StoreOf(t), r.admin).Documents()).PutRekeyed(ctx, from, k,
 		k.Object); err == nil || !strings.Contains(err.Error(), "describes another kit") {
 		t.Errorf("other content under the host's signature: %v", err)
 	}
 	unpinned := r.open(to, r.m1).Trusting(r.m1.Policy(r.m1))
-	if _, err := kits.Of(unpinned.Documents()).Find(ctx, "m1", ""); !errors.Is(err, trust.ErrUntrusted) {
+	if _, err := kit.StoreOf(unpinned.Documents()).Find(ctx, "m1", ""); !errors.Is(err, trust.ErrUntrusted) {
 		t.Errorf("rekeyed by an unknown machine: %v", err)
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/damage"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
@@ -85,7 +84,7 @@ func (r *run) tempFile() (*os.File, error) {
 
 // putData stores the data object of a manifest under the same name, and returns its new description and the
 // end of its lock.
-func (r *run) putData(ctx context.Context, o manifest.Object) (manifest.Object, time.Time, error) {
+func (r *run) putData(ctx context.Context, o object.DataObject) (object.DataObject, time.Time, error) {
 	body, err := r.From.Store().Get(ctx, o.Key, 0, -1)
 	if err != nil {
 		return o, time.Time{}, err

@@ -11,13 +11,12 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 func must[T any](v T, err error) T {
@@ -37,7 +36,7 @@ type rig struct {
 	old       *age.X25519Identity
 	fresh     age.Identity
 	to        []age.Recipient
-	backup    *manifest.Manifest
+	backup    *object.Manifest
 }
 
 func newRig(t *testing.T) *rig {
@@ -53,7 +52,7 @@ func newRig(t *testing.T) *rig {
 	}
 	r.backup = r.addBackup(from, 10)
 	r.addSegment(from, 11, 20)
-	_, _, err := kits.Of(from.Documents()).Put(t.Context(), "m1", []byte("kit"),
+	_, _, err := kit.StoreOf(from.Documents()).Put(t.Context(), "m1", []byte("kit"),
 		[]age.Recipient{r.old.Recipient()}, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +69,7 @@ func (r *rig) encrypt(content []byte) []byte {
 	return must(io.ReadAll(must(age.EncryptReader(bytes.NewReader(content), r.old.Recipient()))))
 }
 
-func (r *rig) addBackup(in *repo.Repo, rev object.Revision) *manifest.Manifest {
+func (r *rig) addBackup(in *repo.Repo, rev object.Revision) *object.Manifest {
 	m, content := repotest.NewManifest(line, rev, time.Now())
 	data := r.encrypt(content)
 	m.Object.Size, m.Object.SHA256 = int64(len(data)), sha256.Sum256(data)
@@ -135,7 +134,7 @@ func (r *rig) checkReadable(st store.Store) {
 	if v := to.JudgeSegment(c.Segments[0]); v.String() != "admin" {
 		r.t.Errorf("the segment is signed by %s", v)
 	}
-	all := kits.Of(to.Documents())
+	all := kit.StoreOf(to.Documents())
 	k := must(all.Find(ctx, "m1", ""))
 	if got := must(all.Open(ctx, k, []age.Identity{r.fresh})); string(got) != "kit" ||
 		k.Signed.String() != "m1" {

@@ -12,12 +12,10 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/adoption"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
 
@@ -51,7 +49,7 @@ func (r *run) claimTarget(ctx context.Context) error {
 		return err
 	}
 	var has intent
-	if err := sealed.Unseal("rekey", intentFormat, doc, &has); err != nil {
+	if err := object.Unseal("rekey", intentFormat, doc, &has); err != nil {
 		return fail.Refused(fmt.Errorf("%s/%s: %w", docs.Store, intentKey, err), emptyHint)
 	}
 	signed, _ := docs.Judge(ctx, trust.Host, intentKey, doc, time.Time{})
@@ -99,8 +97,8 @@ func (r *run) copyDocuments(ctx context.Context) error {
 	for _, prefix := range []string{"successors/", "signers/"} {
 		for info, err := range r.From.Store().List(ctx, prefix, "") {
 			// Adopted objects get new bytes, and signatures of their own.
-			isAdoption := strings.HasPrefix(info.Key, string(adoption.Snapshots)) ||
-				strings.HasPrefix(info.Key, string(adoption.Segments))
+			isAdoption := strings.HasPrefix(info.Key, string(repo.AdoptedSnapshots)) ||
+				strings.HasPrefix(info.Key, string(repo.AdoptedSegments))
 			if err == nil && !isAdoption && !r.From.Trust().IsDismissed(info.Key) {
 				err = r.copyDocument(ctx, info.Key)
 			}
@@ -109,7 +107,7 @@ func (r *run) copyDocuments(ctx context.Context) error {
 			}
 		}
 	}
-	if err := lineage.CopyNotes(ctx, r.From, r.To); err != nil {
+	if err := timeline.CopyNotes(ctx, r.From, r.To); err != nil {
 		return err
 	}
 	for _, err := range r.From.Store().List(ctx, object.CAPrefix, "") {

@@ -5,12 +5,9 @@ import (
 	"iter"
 	"path"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/adoption"
 )
 
 // Adoptions are read when the first unsigned object is met, so other repositories pay nothing for them.
@@ -39,16 +36,16 @@ func (r *Repo) expireAdoptions() {
 func (r *Repo) loadAdoptions(ctx context.Context, key string) error {
 	if len(path.Base(key)) < object.ProofSize && object.IsSegmentKey(key) {
 		err := r.adoptedSegments.Load(ctx)
-		if r.docs.Trust != nil && (err == nil || sealed.IsRefusal(err)) { // a backup lists the segments too
-			r.docs.Trust.Ring.SetNewer(r.Store().String()+"/"+adoption.Prefix, err)
+		if r.docs.Trust != nil && (err == nil || object.IsRefusal(err)) { // a backup lists the segments too
+			r.docs.Trust.Ring.SetNewer(r.Store().String()+"/"+AdoptionPrefix, err)
 		}
-		return sealed.ExceptRefusal(err)
+		return object.ExceptRefusal(err)
 	}
 	return nil
 }
 
 // applyAdoption makes the host that has adopted an unsigned manifest its signer.
-func (r *Repo) applyAdoption(ctx context.Context, key string, m *manifest.Manifest) error {
+func (r *Repo) applyAdoption(ctx context.Context, key string, m *object.Manifest) error {
 	if m.Signed.State != trust.Unsigned {
 		return nil
 	}
@@ -59,7 +56,7 @@ func (r *Repo) applyAdoption(ctx context.Context, key string, m *manifest.Manife
 	if by.State != trust.Trusted {
 		return nil
 	}
-	got, err := adoption.ManifestSum(m)
+	got, err := ManifestSum(m)
 	if m.Signed = by; got != want {
 		m.Signed = trust.Verdict{State: trust.Forged}
 	}

@@ -9,14 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/adoption"
-	"etcd-steward/internal/backup/indexname"
-	"etcd-steward/internal/progress"
+	"etcd-steward/internal/term"
 )
 
 // Entry is one full snapshot as a listing shows it. Keys are relative to the repository.
@@ -67,7 +63,7 @@ type Catalog struct {
 	// VerifiedChanges are the timelines whose change log was verified; see marks.VerifiedRanges.
 	VerifiedChanges []object.Timeline
 	// Kits are the objects of node kits, in byte order of their keys.
-	Kits []sealed.Named[object.KitName]
+	Kits []object.Named[object.KitName]
 	// Implausible are objects with impossible names, or with another backup's ID: the first strangeMax of
 	// ImplausibleCount. They are not in the other lists.
 	Implausible      []Implausible
@@ -121,17 +117,17 @@ type catalogBuilder struct {
 	segments *batches
 	skipped  []object.Segment // taken from a summary
 	others   int
-	display  progress.Display
+	display  term.Progress
 }
 
 const listStep = "list"
 
 func newCatalogBuilder(ctx context.Context, r *Repo, process func([]object.Segment) []object.Segment,
 ) *catalogBuilder {
-	progress.Of(ctx).Step(listStep, 0, 0)
+	term.ProgressOf(ctx).Step(listStep, 0, 0)
 	return &catalogBuilder{
 		repo: r, catalog: &Catalog{Verified: map[object.SnapshotID]store.Info{}},
-		display: progress.Of(ctx),
+		display: term.ProgressOf(ctx),
 		segments: newBatches(func(listed []object.Segment) []object.Segment {
 			out := process(listed)
 			r.keepMembers(ctx, out, listed)
@@ -151,7 +147,7 @@ func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, erro
 			if !yield(info, err) {
 				return
 			}
-			if n++; n%fold.BatchSize == 0 {
+			if n++; n%FoldBatchSize == 0 {
 				extendTimeout(ctx)
 			}
 		}
@@ -173,9 +169,9 @@ func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 	} else {
 		c.others = nil
 	}
-	if len(c.Segments) == fold.BatchSize {
+	if len(c.Segments) == FoldBatchSize {
 		l.segments.add(c.Segments)
-		c.Segments = make([]object.Segment, 0, fold.BatchSize)
+		c.Segments = make([]object.Segment, 0, FoldBatchSize)
 	}
 }
 
@@ -198,32 +194,32 @@ func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 func (c *Catalog) add(info store.Info) {
 	key := info.Key
 	switch {
-	case key == identityKey, strings.HasPrefix(key, adoption.Prefix):
+	case key == identityKey, strings.HasPrefix(key, AdoptionPrefix):
 	case strings.HasPrefix(key, successorsPrefix):
 		collect(c, &c.Successors, key, parseSuccessorKey)
 	case strings.HasPrefix(key, signersPrefix):
 		collect(c, new([]int), key, parseSignersKey)
 	case strings.HasPrefix(key, object.KitsPrefix):
-		collect(c, &c.Kits, key, func(key string) (sealed.Named[object.KitName], error) {
+		collect(c, &c.Kits, key, func(key string) (object.Named[object.KitName], error) {
 			n, err := object.ParseKitKey(key)
-			return sealed.Named[object.KitName]{ID: n, Info: info}, err
+			return object.Named[object.KitName]{ID: n, Info: info}, err
 		})
 	case strings.HasPrefix(key, object.PlansPrefix):
 		collect(c, &c.Plans, key, object.ParsePlanKey)
-	case strings.HasPrefix(key, marks.VerifiedChangesPrefix):
-		collect(c, &c.VerifiedChanges, key, marks.ParseVerifiedRangesKey)
-	case strings.HasPrefix(key, marks.VerifiedPrefix):
-		if id, err := marks.ParseVerifiedKey(key); err == nil {
+	case strings.HasPrefix(key, coord.VerifiedChangesPrefix):
+		collect(c, &c.VerifiedChanges, key, coord.ParseVerifiedRangesKey)
+	case strings.HasPrefix(key, coord.VerifiedPrefix):
+		if id, err := coord.ParseVerifiedKey(key); err == nil {
 			c.Verified[id] = info
 		} else {
 			c.strange(key)
 		}
-	case strings.HasPrefix(key, marks.RecordedPrefix):
-		collect(c, &c.Recorded, key, marks.ParseRecordedKey)
+	case strings.HasPrefix(key, coord.RecordedPrefix):
+		collect(c, &c.Recorded, key, coord.ParseRecordedKey)
 	case strings.HasPrefix(key, object.CoordinationPrefix), strings.HasPrefix(key, object.CAPrefix),
 		strings.HasPrefix(key, object.AuditPrefix):
-	case indexname.Holds(key):
-		collect(c, new([]object.Segment), key, indexname.Parse)
+	case object.IsIndexKey(key):
+		collect(c, new([]object.Segment), key, object.ParseIndexKey)
 	case object.IsSegmentKey(key):
 		collect(c, &c.Segments, key, func(string) (object.Segment, error) { return parseSegment(info) })
 	default:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -20,7 +19,7 @@ func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 }
 
 func (r *Repo) foldJudged(segs []object.Segment) []object.Segment {
-	return fold.Sequences(r.judgeBatch(segs), func(s object.Segment) bool {
+	return FoldSequences(r.judgeBatch(segs), func(s object.Segment) bool {
 		v := r.JudgeSegment(s)
 		return r.Trust().Uses(v) && r.Trust().Decides(v) && plausibleAlone(s)
 	})
@@ -29,7 +28,7 @@ func (r *Repo) foldJudged(segs []object.Segment) []object.Segment {
 // settleFolds takes the result of a listing, and replaces the folds that would change a decision.
 func settleFolds(ctx context.Context, r *Repo, c *Catalog, err error) (*Catalog, error) {
 	if err == nil {
-		c.Segments, err = Unfold(ctx, r, c.Segments, fold.Overlapped(c.Segments))
+		c.Segments, err = Unfold(ctx, r, c.Segments, OverlappedAmong(c.Segments))
 	}
 	if errors.Is(err, ErrFoldChanged) || err == nil && c.foldsInDoubt {
 		return r.JudgedCatalog(ctx)
@@ -52,7 +51,7 @@ func BackupCatalog(ctx context.Context, r *Repo) (*Catalog, error) {
 }
 
 func foldUnjudged(segs []object.Segment) []object.Segment {
-	return fold.Sequences(segs, plausibleAlone)
+	return FoldSequences(segs, plausibleAlone)
 }
 
 func plausibleAlone(s object.Segment) bool { return segmentClaim(s).sizeProblem() == "" }

@@ -8,12 +8,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // putNames writes n segments that follow each other from a revision on, and returns the next revision. They
@@ -80,7 +79,7 @@ func TestFoldedCatalog(t *testing.T) {
 	var counts []int
 	for _, s := range c.Segments {
 		if s.Fold != nil && reader.JudgeSegment(s).State == trust.Trusted {
-			counts = append(counts, fold.Count(s))
+			counts = append(counts, CountSegments(s))
 		}
 	}
 	if d := cmp.Diff([]int{28, 38, 18, 18}, counts); d != "" || len(c.Segments) != 4*3+20 {
@@ -167,9 +166,9 @@ func TestUnfoldInS3(t *testing.T) {
 func TestFoldedSize(t *testing.T) {
 	st, dir := repotest.FileStore(t)
 	r := openRepo(t, st)
-	putNames(t, r, dir, 3*fold.BatchSize, 2, 1, 100)
+	putNames(t, r, dir, 3*FoldBatchSize, 2, 1, 100)
 	c, err := r.FoldedCatalog(t.Context())
-	if err != nil || len(c.Segments) != 9 || fold.Count(c.Segments...) != 3*fold.BatchSize {
-		t.Errorf("%d entries for %d segments, %v", len(c.Segments), fold.Count(c.Segments...), err)
+	if err != nil || len(c.Segments) != 9 || CountSegments(c.Segments...) != 3*FoldBatchSize {
+		t.Errorf("%d entries for %d segments, %v", len(c.Segments), CountSegments(c.Segments...), err)
 	}
 }

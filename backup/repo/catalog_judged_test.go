@@ -5,10 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 )
 
 // TestJudgedCatalog checks that the verdicts on segments are the same during the listing and later.
@@ -17,7 +16,7 @@ func TestJudgedCatalog(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	writer := openAs(t, st, "main", m1.Policy())
 	directory := ""
-	for i := range object.Revision(fold.BatchSize + 100) {
+	for i := range object.Revision(FoldBatchSize + 100) {
 		s := object.Segment{
 			Timeline: object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, First: i + 2, Last: i + 2,
 			ID: object.NewSnapshotID(repotest.Day),
@@ -48,7 +47,7 @@ func TestJudgedCatalog(t *testing.T) {
 	}
 	reader := openAs(t, st, "main", repotest.NewHost(t, "here").Policy(m1))
 	c, err := reader.JudgedCatalog(t.Context())
-	if err != nil || len(c.Segments) != fold.BatchSize+100 {
+	if err != nil || len(c.Segments) != FoldBatchSize+100 {
 		t.Fatalf("%d segments, %v", len(c.Segments), err)
 	}
 	ahead := 0

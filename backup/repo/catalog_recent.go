@@ -7,11 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/summary"
 )
 
 const (
@@ -46,13 +44,13 @@ func recentCatalog(ctx context.Context, r *Repo, from object.Revision,
 			continue
 		}
 		asked = true
-		skip := summary.Read(ctx, r.docs).Runs.Only(func(s object.Segment) bool { return s.Last < from })
+		skip := ReadSummary(ctx, r.docs).Runs.Only(func(s object.Segment) bool { return s.Last < from })
 		if len(skip) == 0 {
 			continue
 		}
 		short := newCatalogBuilder(ctx, r, process)
 		short.segments.first = first
-		if c, err := short.listSettled(ctx, skip, nil); !errors.Is(err, summary.ErrStale) {
+		if c, err := short.listSettled(ctx, skip, nil); !errors.Is(err, ErrStaleSummary) {
 			return c, err
 		}
 	}
@@ -60,7 +58,7 @@ func recentCatalog(ctx context.Context, r *Repo, from object.Revision,
 }
 
 // listSettled skips the runs of a stored summary. That is stale if the newest snapshot needs any of them.
-func (l *catalogBuilder) listSettled(ctx context.Context, skip summary.Runs,
+func (l *catalogBuilder) listSettled(ctx context.Context, skip SegmentRuns,
 	known []store.Info,
 ) (*Catalog, error) {
 	c, err := l.listAround(ctx, skip.ByDay(), known)
@@ -70,25 +68,25 @@ func (l *catalogBuilder) listSettled(ctx context.Context, skip summary.Runs,
 	for t, through := range c.summarized {
 		later := func(e Entry) bool { return e.Complete() && e.Timeline == t && e.Revision > through }
 		if !slices.ContainsFunc(c.Entries, later) {
-			return nil, summary.ErrStale
+			return nil, ErrStaleSummary
 		}
 	}
 	return c, nil
 }
 
-// listAround returns a catalog for which the runs were not listed. known is that of summary.Listing.
-func (l *catalogBuilder) listAround(ctx context.Context, skip summary.Runs,
+// listAround returns a catalog for which the runs were not listed. known is that of SummaryListing.
+func (l *catalogBuilder) listAround(ctx context.Context, skip SegmentRuns,
 	known []store.Info,
 ) (*Catalog, error) {
 	r, c := l.repo, l.catalog
 	r.expireAdoptions()
 	skip, err := judgeRuns(ctx, r, skip)
 	if err == nil {
-		err = summary.Listing{
+		err = SummaryListing{
 			Store: r.docs.Store, Skip: skip, Known: known, Skipped: l.addSkipped,
 			Listed: func(info store.Info) error {
 				err := r.loadAdoptions(ctx, info.Key)
-				if l.addObject(info, false); c.Objects%fold.BatchSize == 0 {
+				if l.addObject(info, false); c.Objects%FoldBatchSize == 0 {
 					extendTimeout(ctx)
 				}
 				return err
@@ -107,14 +105,14 @@ func (l *catalogBuilder) addSkipped(segs []object.Segment) {
 		if c.summarized == nil {
 			c.summarized = map[object.Timeline]object.Revision{}
 		}
-		c.Objects, c.Bytes = c.Objects+fold.Count(s), c.Bytes+s.Size
+		c.Objects, c.Bytes = c.Objects+CountSegments(s), c.Bytes+s.Size
 		c.summarized[s.Timeline] = max(c.summarized[s.Timeline], s.Last)
 	}
 	l.skipped = append(l.skipped, segs...)
 }
 
 // judgeRuns returns the parts of runs that count under today's pins and revocations.
-func judgeRuns(ctx context.Context, r *Repo, runs summary.Runs) (out summary.Runs, _ error) {
+func judgeRuns(ctx context.Context, r *Repo, runs SegmentRuns) (out SegmentRuns, _ error) {
 	for _, run := range runs {
 		run = slices.Clone(run)
 		for i, s := range run {
@@ -139,26 +137,26 @@ func judgeRuns(ctx context.Context, r *Repo, runs summary.Runs) (out summary.Run
 
 // RenewSummary replaces the stored summary with that of a FoldedCatalog, if the change log is long.
 func RenewSummary(ctx context.Context, r *Repo, c *Catalog) error {
-	if fold.Count(c.Segments...) < longLog {
+	if CountSegments(c.Segments...) < longLog {
 		return nil
 	}
 	runs, err := settledRuns(ctx, r, c)
 	if err != nil {
 		return err
 	}
-	return writeSummary(ctx, r, summary.Summary{Listed: time.Now(), Runs: runs})
+	return writeSummary(ctx, r, Summary{Listed: time.Now(), Runs: runs})
 }
 
 // writeSummary does not replace a summary with one that other hosts would ignore.
-func writeSummary(ctx context.Context, r *Repo, s summary.Summary) error {
+func writeSummary(ctx context.Context, r *Repo, s Summary) error {
 	if key, ignored := r.Trust().IgnoredElsewhere(); ignored && !r.Trust().Ring.IsHostElsewhere(key) {
 		return nil
 	}
-	return summary.Write(ctx, r.docs, s)
+	return WriteSummary(ctx, r.docs, s)
 }
 
 // settledRuns returns the runs that end before the newest snapshot that counts on their timeline.
-func settledRuns(ctx context.Context, r *Repo, c *Catalog) (summary.Runs, error) {
+func settledRuns(ctx context.Context, r *Repo, c *Catalog) (SegmentRuns, error) {
 	newest := map[object.Timeline]object.Revision{}
 	for i, s := range c.Segments {
 		if i > 0 && c.Segments[i-1].Timeline == s.Timeline {
@@ -179,7 +177,7 @@ func settledRuns(ctx context.Context, r *Repo, c *Catalog) (summary.Runs, error)
 		next, _ := object.ParseSegmentKey(s.Fold.Before) // a run cannot end with a fold
 		return s.First < newest[s.Timeline] && !settled(next)
 	})
-	return summary.RunsOf(r.judgeBatch(slices.Clone(segs)), c.oddKeys(), settled).Only(settled), err
+	return SegmentRunsOf(r.judgeBatch(slices.Clone(segs)), c.oddKeys(), settled).Only(settled), err
 }
 
 // oddKeys returns the objects that every listing must meet, in order to report them.

@@ -12,10 +12,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/oklog/ulid/v2"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 func TestCatalog(t *testing.T) {
@@ -39,8 +39,8 @@ func TestCatalog(t *testing.T) {
 	if err := r.Adopt(t.Context(), repotest.ClusterB, "h", repotest.Day); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Marks().PutVerification(t.Context(), marks.Verification{
-		ID: newer.ID, Level: marks.LevelBytes, OK: true, At: repotest.Day,
+	if err := r.Marks().PutVerification(t.Context(), coord.Verification{
+		ID: newer.ID, Level: coord.LevelBytes, OK: true, At: repotest.Day,
 		Host: "h",
 	}); err != nil {
 		t.Fatal(err)

@@ -16,16 +16,14 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/manual"
-	"etcd-steward/internal/backup/archived"
 )
 
 // commands reads the shell commands of docs/restore/by-hand.md and docs/develop/security.md. "run=step" or
@@ -124,7 +122,7 @@ func putOthers(t *testing.T, st store.Store) {
 	id := strings.Repeat("7", 26)
 	name := "/snapshots/2099-01/0000000000000002-" + id + ".json"
 	keys := []string{
-		object.Timeline{Cluster: archived.ClusterFor(2), Cut: 1}.String() + name, // an imported directory
+		object.Timeline{Cluster: object.ArchiveClusterFor(2), Cut: 1}.String() + name, // an imported directory
 		"0000000000000def-1" + name, // an imported file
 		"f04c000000000001-1" + name, // a fork
 		"coordination/snapshots/" + id + "-keep.json",
@@ -276,14 +274,14 @@ func putSnapshot(t *testing.T, st store.Store, snap []byte, to []age.Recipient, 
 	db := len(snap) - 32
 	tl, rev, id := object.Timeline{Cluster: 0xabc, Cut: 1}, object.Revision(status.Revision),
 		object.NewSnapshotID(time.Now().Add(-ago))
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: id, Cluster: "main", Timeline: tl,
 		Object: sealed.Object(object.DataKey(tl, rev, id, len(to) > 0)),
-		Database: manifest.Database{
+		Database: object.Database{
 			Revision: rev, HashKV: hash.Hash, Size: int64(db),
 			SHA256: object.SHA256(snap[db:]),
 		},
-		Source: manifest.Source{Host: strconv.Quote("h"), MemberID: "000000000000000a", Quorum: true},
+		Source: object.Source{Host: strconv.Quote("h"), MemberID: "000000000000000a", Quorum: true},
 	}
 	r, err := repo.Open(t.Context(), st, "main")
 	if err != nil {
@@ -320,8 +318,8 @@ func TestVerificationByHand(t *testing.T) {
 		Signer: func() (*trust.Signer, error) { return trust.NewSigner(private), nil },
 	})
 	id := object.NewSnapshotID(time.Now())
-	err = r.Marks().PutVerification(t.Context(), marks.Verification{
-		ID: id, Level: marks.LevelBytes, Problem: "<é> & \"quotes\" of\ta key\n", At: time.Now(),
+	err = r.Marks().PutVerification(t.Context(), coord.Verification{
+		ID: id, Level: coord.LevelBytes, Problem: "<é> & \"quotes\" of\ta key\n", At: time.Now(),
 		Host: "check1", Seconds: 0.00125,
 	})
 	if err != nil {
@@ -372,12 +370,12 @@ func TestSignatureByHand(t *testing.T) {
 		Signer: func() (*trust.Signer, error) { return trust.NewSigner(private), nil },
 	})
 	line, id := object.Timeline{Cluster: 0xabc, Cut: 1}, object.NewSnapshotID(time.Now())
-	m := &manifest.Manifest{
-		ID: id, Cluster: "main", Timeline: line, Database: manifest.Database{Revision: 5, Size: 512},
+	m := &object.Manifest{
+		ID: id, Cluster: "main", Timeline: line, Database: object.Database{Revision: 5, Size: 512},
 		RetainUntil: time.Now().UTC(),
-		Object: manifest.Object{
+		Object: object.DataObject{
 			Key: object.DataKey(line, 5, id, false), Size: 10, BlockSize: 1 << 20,
-			Blocks: []manifest.Block{{Size: 10}},
+			Blocks: []object.Block{{Size: 10}},
 		},
 	}
 	if err := r.PutManifest(t.Context(), m); err != nil {

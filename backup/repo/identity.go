@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -30,7 +28,7 @@ type Identity struct {
 
 // owner caches the identity of a repository.
 type owner struct {
-	docs     *sealed.Documents
+	docs     *object.Documents
 	identity atomic.Pointer[Identity] // nil if there is none yet, or it was not read
 	read     atomic.Bool
 }
@@ -80,12 +78,12 @@ func (o *owner) readIdentity(ctx context.Context) (*Identity, error) {
 	if errors.Is(err, store.NotFound) {
 		return nil, nil
 	}
-	if err != nil && !errors.Is(err, sealed.ErrDamaged) {
+	if err != nil && !errors.Is(err, object.ErrDamaged) {
 		return nil, fmt.Errorf("open repository %q in %s: %w", cluster, st, err)
 	}
 	var id Identity
 	if err == nil {
-		err = sealed.Unseal("repository", repositoryFormat, doc, &id)
+		err = object.Unseal("repository", repositoryFormat, doc, &id)
 	}
 	if err == nil && id.Cluster != cluster {
 		err = fmt.Errorf("it holds cluster %q: the directory was renamed or copied", id.Cluster)
@@ -97,7 +95,7 @@ func (o *owner) readIdentity(ctx context.Context) (*Identity, error) {
 	if errors.Is(err, store.Unreadable) {
 		return nil, err
 	}
-	if errors.Is(err, sealed.ErrNewerFormat) {
+	if errors.Is(err, object.ErrNewerFormat) {
 		return nil, fail.Refused(err,
 			"use the newer program that wrote it; docs/restore/by-hand.md describes a restore by hand")
 	}
@@ -108,7 +106,7 @@ func (o *owner) readIdentity(ctx context.Context) (*Identity, error) {
 // create creates repository.json exclusively, and reads it again: another writer may have created it first,
 // also in a store that ignores the condition.
 func (o *owner) create(ctx context.Context, id object.ClusterID, now time.Time) (*Identity, error) {
-	doc, err := sealed.Seal("repository", repositoryFormat,
+	doc, err := object.Seal("repository", repositoryFormat,
 		Identity{Cluster: o.docs.Cluster, ClusterID: id, Created: now.UTC()})
 	if err != nil {
 		return nil, err
@@ -138,7 +136,7 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		return fmt.Errorf("admit to repository %q: no cluster ID", r.Cluster())
 	}
 	unusable := r.owner.readOnce(ctx)
-	if unusable != nil && !errors.Is(unusable, sealed.ErrDamaged) {
+	if unusable != nil && !errors.Is(unusable, object.ErrDamaged) {
 		return unusable
 	}
 	known, ok := r.Identity()
@@ -147,7 +145,7 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		ok = !errors.Is(err, store.NotFound)
 	}
 	if !ok && unusable == nil {
-		if nesting.ClusterOf(ctx, r.whole) != "" && !r.hasIdentity(ctx) {
+		if ClusterOfStore(ctx, r.whole) != "" && !r.hasIdentity(ctx) {
 			return fmt.Errorf("create repository %q: %s is a repository itself", r.Cluster(), r.whole)
 		}
 		first, err := r.owner.create(ctx, id, now)
@@ -160,10 +158,10 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		return nil
 	}
 	_, doc, damaged := readSuccessor(ctx, r.docs, id)
-	if errors.Is(damaged, sealed.ErrNewerFormat) { // its name is enough, whoever signed it
+	if errors.Is(damaged, object.ErrNewerFormat) { // its name is enough, whoever signed it
 		return nil
 	}
-	if doc != nil || damaged != nil && !sealed.Unusable(damaged) {
+	if doc != nil || damaged != nil && !object.Unusable(damaged) {
 		return damaged
 	}
 	switch backedUp, err := r.hasBackupOf(ctx, id); {
@@ -213,7 +211,7 @@ func (r *Repo) Adopt(ctx context.Context, id object.ClusterID, host string, now 
 		}
 		err = r.AddSuccessor(ctx, Successor{ClusterID: id, Restored: now.UTC(), Host: host})
 	}
-	if errors.Is(err, sealed.ErrDamaged) {
+	if errors.Is(err, object.ErrDamaged) {
 		return nil
 	}
 	return err

@@ -12,10 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 	"etcd-steward/internal/fail"
 )
 
@@ -107,16 +106,16 @@ func TestSuccessors(t *testing.T) {
 
 	// A damaged record admits no cluster, and does not count as recorded.
 	repotest.PutRaw(t, r.Store(), successorKey(repotest.ClusterB), []byte("{}"))
-	if err := r.Admit(t.Context(), repotest.ClusterB, repotest.Day); !errors.Is(err, sealed.ErrDamaged) {
-		t.Errorf("Admit by a damaged record: %v, want %v", err, sealed.ErrDamaged)
+	if err := r.Admit(t.Context(), repotest.ClusterB, repotest.Day); !errors.Is(err, object.ErrDamaged) {
+		t.Errorf("Admit by a damaged record: %v, want %v", err, object.ErrDamaged)
 	}
-	if err := r.AddSuccessor(t.Context(), s); !errors.Is(err, sealed.ErrDamaged) {
-		t.Errorf("AddSuccessor over a damaged record: %v, want %v", err, sealed.ErrDamaged)
+	if err := r.AddSuccessor(t.Context(), s); !errors.Is(err, object.ErrDamaged) {
+		t.Errorf("AddSuccessor over a damaged record: %v, want %v", err, object.ErrDamaged)
 	}
 	// Nor does a record with another cluster's name.
 	repotest.PutRaw(t, r.Store(), successorKey(78), repotest.GetRaw(t, r.Store(), successorKey(77)))
-	if err := r.Admit(t.Context(), 78, repotest.Day); !errors.Is(err, sealed.ErrDamaged) {
-		t.Errorf("Admit by another's record: %v, want %v", err, sealed.ErrDamaged)
+	if err := r.Admit(t.Context(), 78, repotest.Day); !errors.Is(err, object.ErrDamaged) {
+		t.Errorf("Admit by another's record: %v, want %v", err, object.ErrDamaged)
 	}
 }
 
@@ -168,20 +167,20 @@ func TestAdmitRace(t *testing.T) {
 
 // What cannot be trusted is refused, with a hint, and not touched.
 func TestOpenRefuses(t *testing.T) {
-	good, err := sealed.Seal("repository", 1, Identity{
+	good, err := object.Seal("repository", 1, Identity{
 		Cluster: "main", ClusterID: repotest.ClusterA,
 		Created: repotest.Day,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer, err := sealed.Seal("repository", 2, struct {
+	newer, err := object.Seal("repository", 2, struct {
 		What string `json:"what"`
 	}{"a field of the future"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	renamed, err := sealed.Seal("repository", 1, Identity{
+	renamed, err := object.Seal("repository", 1, Identity{
 		Cluster: "other", ClusterID: repotest.ClusterA,
 		Created: repotest.Day,
 	})
@@ -193,10 +192,10 @@ func TestOpenRefuses(t *testing.T) {
 		is   error
 		text string
 	}{
-		"newer":     {newer, sealed.ErrNewerFormat, "etcd-steward/repository/2"},
-		"damaged":   {append([]byte("x"), good[1:]...), sealed.ErrDamaged, "repository.json"},
-		"empty":     {nil, sealed.ErrDamaged, "repository.json"},
-		"truncated": {good[:len(good)/2], sealed.ErrDamaged, "repository.json"},
+		"newer":     {newer, object.ErrNewerFormat, "etcd-steward/repository/2"},
+		"damaged":   {append([]byte("x"), good[1:]...), object.ErrDamaged, "repository.json"},
+		"empty":     {nil, object.ErrDamaged, "repository.json"},
+		"truncated": {good[:len(good)/2], object.ErrDamaged, "repository.json"},
 		"renamed":   {renamed, nil, `"other"`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -227,8 +226,8 @@ func TestOpenRefuses(t *testing.T) {
 	if _, err := Open(t.Context(), st, "../x"); fail.ExitCode(err) != fail.Usage {
 		t.Errorf("invalid name: %v", err)
 	}
-	if _, err := Open(t.Context(), faults.Wrap(st,
-		faults.Hooks{Before: func(_ context.Context, op, key string) error { return faults.Dead(op, key) }}),
+	if _, err := Open(t.Context(), storetest.WithHooks(st,
+		storetest.Hooks{Before: func(_ context.Context, op, key string) error { return storetest.DeadError(op, key) }}),
 		"main"); !errors.Is(err, store.Unreachable) || fail.ExitCode(err) != fail.Failed {
 		t.Errorf("unreachable store: %v, want a failure, not a refusal", err)
 	}
@@ -256,7 +255,7 @@ func TestClusters(t *testing.T) {
 	repotest.PutRaw(t, st, "main1/nothing", []byte("x"))
 	repotest.PutRaw(t, st, "top-level", []byte("x"))
 	lists := 0
-	counted := faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, _ string) error {
+	counted := storetest.WithHooks(st, storetest.Hooks{Before: func(_ context.Context, op, _ string) error {
 		if op == "list" {
 			lists++
 		}
@@ -294,9 +293,9 @@ func TestOpenLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	away := true
-	wrapped := faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+	wrapped := storetest.WithHooks(st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 		if away {
-			return faults.Dead(op, key)
+			return storetest.DeadError(op, key)
 		}
 		return nil
 	}})

@@ -8,12 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/mirror"
-	"etcd-steward/internal/backup/summary"
 )
 
 // A View is a repository whose documents are those of a catalog's listing, each read once. It is for reports.
@@ -21,11 +18,11 @@ import (
 type View struct {
 	Repo    *Repo
 	Catalog *Catalog
-	mirror  *mirror.Store
+	mirror  *Mirror
 }
 
 func newView(r *Repo, c *Catalog) *View {
-	m := mirror.New(r.docs.Store, c.others)
+	m := NewMirror(r.docs.Store, c.others)
 	return &View{Through(r, m), c, m}
 }
 
@@ -63,7 +60,7 @@ func OpenView(ctx context.Context, r *Repo, last int) (*View, error) {
 	for i, e := range slices.Backward(backups) {
 		// The history is judged by both ends of each timeline.
 		if last == 0 || i >= len(backups)-last || i == 0 || backups[i-1].Timeline != backups[i+1].Timeline {
-			keys = append(keys, e.Manifest.Key, marks.VerifiedKey(e.ID))
+			keys = append(keys, e.Manifest.Key, coord.VerifiedKey(e.ID))
 		}
 	}
 	v := newView(r, c)
@@ -82,9 +79,9 @@ const (
 // date. The zero value is ready. Only Recheck may be called concurrently.
 type Observer struct {
 	last    *View
-	seen    summary.Runs    // of the last catalog
-	settled summary.Summary // as last read or made
-	checked time.Time       // when all was listed that is not settled
+	seen    SegmentRuns // of the last catalog
+	settled Summary     // as last read or made
+	checked time.Time   // when all was listed that is not settled
 	recheck atomic.Bool
 }
 
@@ -94,7 +91,7 @@ func (o *Observer) Recheck() { o.recheck.Store(true) }
 // View returns the present state. Segments after the newest snapshot were listed within maxAge.
 func (o *Observer) View(ctx context.Context, r *Repo, maxAge time.Duration) (*View, error) {
 	if o.last == nil {
-		o.settled = summary.Read(ctx, r.docs)
+		o.settled = ReadSummary(ctx, r.docs)
 	}
 	if o.recheck.Swap(false) {
 		o.checked = time.Time{}
@@ -119,12 +116,12 @@ func (o *Observer) advance(ctx context.Context, r *Repo, thorough bool) (contrad
 		return false, err
 	}
 	v, previous, full := newView(r, c), o.last, c.summarized == nil
-	o.last, o.seen = v, summary.RunsOf(c.Segments, c.oddKeys(), fold.Every)
+	o.last, o.seen = v, SegmentRunsOf(c.Segments, c.oddKeys(), EveryFold)
 	if previous != nil {
 		v.mirror.Inherit(previous.mirror)
-		if !full && !mirror.SameVersion(v.mirror.Find(summary.Key), previous.mirror.Find(summary.Key)) {
+		if !full && !SameVersion(v.mirror.Find(SummaryKey), previous.mirror.Find(SummaryKey)) {
 			own := o.settled
-			if o.settled = summary.Read(ctx, r.docs); !o.settled.Runs.SameEnds(own.Runs) {
+			if o.settled = ReadSummary(ctx, r.docs); !o.settled.Runs.SameEnds(own.Runs) {
 				return true, nil
 			}
 		}
@@ -144,13 +141,13 @@ func (o *Observer) listCatalog(ctx context.Context, r *Repo, thorough bool) (*Ca
 		known = o.last.Catalog.others
 	}
 	var c *Catalog
-	l, err := newCatalogBuilder(ctx, r, r.foldJudged), summary.ErrStale
+	l, err := newCatalogBuilder(ctx, r, r.foldJudged), ErrStaleSummary
 	if !thorough {
 		c, err = l.listAround(ctx, o.seen, known)
 	} else if len(o.settled.Runs) > 0 && time.Since(o.settled.Listed) < relistAfter {
 		c, err = l.listSettled(ctx, o.settled.Runs, known)
 	}
-	if errors.Is(err, summary.ErrStale) {
+	if errors.Is(err, ErrStaleSummary) {
 		return r.catalog(ctx, r.foldJudged)
 	}
 	return c, err
@@ -158,8 +155,8 @@ func (o *Observer) listCatalog(ctx context.Context, r *Repo, thorough bool) (*Ca
 
 // updateSummary stores the summary of the last view, if that has news. full says that it skipped nothing.
 func (o *Observer) updateSummary(ctx context.Context, r *Repo, full bool) error {
-	if fold.Count(o.last.Catalog.Segments...) < longLog {
-		o.settled = summary.Summary{}
+	if CountSegments(o.last.Catalog.Segments...) < longLog {
+		o.settled = Summary{}
 		return nil
 	}
 	runs, err := settledRuns(ctx, o.last.Repo, o.last.Catalog)
@@ -170,7 +167,7 @@ func (o *Observer) updateSummary(ctx context.Context, r *Repo, full bool) error 
 	if o.settled.Runs = runs; full {
 		o.settled.Listed = o.checked
 	}
-	if missing := o.last.mirror.Find(summary.Key).Key == ""; news || missing && len(runs) > 0 {
+	if missing := o.last.mirror.Find(SummaryKey).Key == ""; news || missing && len(runs) > 0 {
 		_ = writeSummary(ctx, r, o.settled) // a role that cannot write keeps it in memory
 	}
 	return nil

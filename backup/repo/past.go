@@ -8,10 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -21,7 +19,7 @@ type Past struct {
 	// Catalog lacks the cluster's newest backups, segments and marks that do not count.
 	Catalog *Catalog
 	// Last is the manifest of the newest remaining backup; nil if there is none, or if it cannot be read.
-	Last *manifest.Manifest
+	Last *object.Manifest
 	// Doubtful is set if no keys are pinned, and the newest backup may be forged.
 	Doubtful bool
 }
@@ -58,7 +56,7 @@ const (
 // FirstThatCounts returns the index and the manifest of the first entry that counts according to the pinned
 // keys; -1 if there is none. The manifest is nil if it cannot be read. If readable is set, such an entry does
 // not count.
-func FirstThatCounts(ctx context.Context, r *Repo, entries []Entry, readable bool) (int, *manifest.Manifest,
+func FirstThatCounts(ctx context.Context, r *Repo, entries []Entry, readable bool) (int, *object.Manifest,
 	error,
 ) {
 	for from, n := 0, 1; from < len(entries); from, n = from+n, n*searchGrowth {
@@ -77,8 +75,8 @@ func FirstThatCounts(ctx context.Context, r *Repo, entries []Entry, readable boo
 
 // weigh reads manifests, and returns which of them count. One that cannot be read is nil, and counts unless
 // keys are pinned.
-func weigh(ctx context.Context, r *Repo, entries []Entry) ([]*manifest.Manifest, []bool, error) {
-	ms, counts := make([]*manifest.Manifest, len(entries)), make([]bool, len(entries))
+func weigh(ctx context.Context, r *Repo, entries []Entry) ([]*object.Manifest, []bool, error) {
+	ms, counts := make([]*object.Manifest, len(entries)), make([]bool, len(entries))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
 	for i, e := range entries {
@@ -87,9 +85,9 @@ func weigh(ctx context.Context, r *Repo, entries []Entry) ([]*manifest.Manifest,
 			switch {
 			case err == nil:
 				ms[i], counts[i] = m, r.Trust().Decides(m.Signed)
-			case store.KindOf(err) == store.Denied, sealed.IsRefusal(err): // others can read it
+			case store.KindOf(err) == store.Denied, object.IsRefusal(err): // others can read it
 				counts[i] = true
-			case sealed.Unusable(err):
+			case object.Unusable(err):
 				counts[i] = r.Trust().Decides(trust.Verdict{State: trust.Unsigned})
 			default:
 				return err
@@ -158,10 +156,10 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 	for _, o := range c.Recorded {
 		if later(o) {
 			_, known, err := r.Marks().Recorded(ctx, o)
-			if err != nil && !sealed.Unusable(err) {
+			if err != nil && !object.Unusable(err) {
 				return nil, err
 			}
-			isNewer := r.docs.Refused(marks.RecordedKey(o)) != nil
+			isNewer := r.docs.Refused(coord.RecordedKey(o)) != nil
 			if err == nil && !known && !isNewer { // damaged, or not trusted
 				continue
 			}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -85,7 +85,7 @@ func (c *Catalog) sieve() {
 	c.Recorded = slices.DeleteFunc(c.Recorded, func(t object.Timeline) bool {
 		problem := cutProblem(t, cuts)
 		if problem != "" {
-			c.implausible(marks.RecordedKey(t), problem)
+			c.implausible(coord.RecordedKey(t), problem)
 		}
 		return problem != ""
 	})

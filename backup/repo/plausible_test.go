@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // sieved returns the catalog of objects that the store received in this order, one second apart.
@@ -41,7 +41,7 @@ func TestImplausible(t *testing.T) {
 		"one that is merely absurd":        object.ManifestKey(line, 1<<45, id),
 		"its data":                         object.DataKey(line, 1<<45, id, true),
 		"a timeline that follows none":     object.ManifestKey(late, 51, id),
-		"a mark of such a timeline":        marks.RecordedKey(late),
+		"a mark of such a timeline":        coord.RecordedKey(late),
 	} {
 		c := sieved(repotest.Day, append(good, absurd))
 		if c.ImplausibleCount != 1 || c.Implausible[0].Key != absurd || c.Implausible[0].Problem == "" {

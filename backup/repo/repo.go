@@ -1,5 +1,3 @@
-// Package repo keeps all backups of one cluster in a directory of a store. It detects every change of its
-// documents, and writes the manifest last. It does not decide what to back up, keep or restore.
 package repo
 
 import (
@@ -8,24 +6,21 @@ import (
 	"fmt"
 	"strings"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/adoption"
-	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 )
 
 // Repo is one cluster's repository in a store. It is safe for concurrent use.
 type Repo struct {
 	whole store.Store // has the repositories of all clusters
-	docs  *sealed.Documents
+	docs  *object.Documents
 	owner *owner
 
 	trustsAnybody bool
 
-	adoptedSnapshots, adoptedSegments *adoption.Index
+	adoptedSnapshots, adoptedSegments *AdoptionIndex
 }
 
 // Open opens a repository and reads its identity, if there is one. It refuses (fail.Unsafe) a repository of a
@@ -41,7 +36,7 @@ func Open(ctx context.Context, st store.Store, cluster string) (*Repo, error) {
 	if !absent && !errors.Is(err, store.Denied) { // no role can read a nested repository
 		return r, err
 	}
-	parent, refused := nesting.Parent(ctx, st, cluster)
+	parent, refused := ParentStore(ctx, st, cluster)
 	switch {
 	case refused != nil:
 		return nil, refused
@@ -70,28 +65,28 @@ func OpenLater(st store.Store, cluster string) (*Repo, error) {
 		return nil, fail.New(fail.Usage, err,
 			"name it with --cluster, or clusters[].name in the configuration")
 	}
-	docs := &sealed.Documents{Cluster: cluster}
+	docs := &object.Documents{Cluster: cluster}
 	r := &Repo{
 		docs: docs, whole: st, owner: &owner{docs: docs},
-		adoptedSnapshots: adoption.NewIndex(docs, adoption.Snapshots),
-		adoptedSegments:  adoption.NewIndex(docs, adoption.Segments),
+		adoptedSnapshots: NewAdoptionIndex(docs, AdoptedSnapshots),
+		adoptedSegments:  NewAdoptionIndex(docs, AdoptedSegments),
 	}
 	docs.Store = guarded{scoped{st: st, prefix: cluster + "/"}, r}
 	return r, nil
 }
 
 // Documents returns the repository's sealed documents.
-func (r *Repo) Documents() *sealed.Documents { return r.docs }
+func (r *Repo) Documents() *object.Documents { return r.docs }
 
 // Marks returns the notes that hosts share in the repository.
-func (r *Repo) Marks() marks.Marks { return marks.Of(r.docs) }
+func (r *Repo) Marks() coord.Marks { return coord.MarksOf(r.docs) }
 
 // Signers returns the repository's lists of allowed signers.
 func (r *Repo) Signers() signersLists { return signersLists{r.docs, r.whole} }
 
 // Plans returns the documents of multi-host plans (docs/operate/plans.md). kindOf returns the kind of the
 // document with a name, "" for an invalid name.
-func (r *Repo) Plans(kindOf func(name string) string) *sealed.Board {
+func (r *Repo) Plans(kindOf func(name string) string) *object.Board {
 	return r.docs.Board(object.CoordinationPrefix+"plans/", kindOf)
 }
 

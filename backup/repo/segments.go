@@ -8,7 +8,6 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/segmentcache"
 )
 
 // SegmentsOf returns the segments of one timeline, in the order of SortSegments.
@@ -29,8 +28,8 @@ func (c *Catalog) WithoutSegments(drop func(object.Segment) bool) *Catalog {
 
 // SegmentData reads a segment's object. The caller closes the reader.
 func (r *Repo) SegmentData(ctx context.Context, s object.Segment) (io.ReadCloser, error) {
-	id := segmentcache.ID{Store: r.docs.Store.String(), Key: s.Key, Size: s.Size}
-	body, err := segmentcache.Open(ctx, id, func() (io.ReadCloser, error) {
+	id := CachedSegmentID{Store: r.docs.Store.String(), Key: s.Key, Size: s.Size}
+	body, err := OpenCachedSegment(ctx, id, func() (io.ReadCloser, error) {
 		return r.docs.Store.Get(ctx, s.Key, 0, -1)
 	})
 	if err != nil {

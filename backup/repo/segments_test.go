@@ -11,8 +11,8 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 // segmentRepo returns a repository in a directory.

@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/segmentproof"
 )
 
 // A segment has no manifest, so its signature is in its name: the ID of the signer's key, the SHA-256 of the
@@ -20,12 +18,12 @@ import (
 // thousands of segments.
 
 // segmentText returns what the signature of a segment covers.
-func segmentText(d *sealed.Documents, plain string, sum [sha256.Size]byte) []byte {
+func segmentText(d *object.Documents, plain string, sum [sha256.Size]byte) []byte {
 	return []byte(d.SignedKey(plain) + "\n" + hex.EncodeToString(sum[:]) + "\n")
 }
 
 // signSegment adds a signature to the name of a segment.
-func signSegment(d *sealed.Documents, s object.Segment, sum [sha256.Size]byte) (object.Segment, error) {
+func signSegment(d *object.Documents, s object.Segment, sum [sha256.Size]byte) (object.Segment, error) {
 	if d.Trust == nil || s.Proof != "" || sum == [sha256.Size]byte{} {
 		return s, nil
 	}
@@ -36,7 +34,7 @@ func signSegment(d *sealed.Documents, s object.Segment, sum [sha256.Size]byte) (
 	signature := signer.Sign(segmentText(d, s.Key, sum))
 	id := signer.Key().ID()
 	raw := append(append(id[:], sum[:]...), signature.Bytes[:]...)
-	s.Proof = segmentproof.Text.EncodeToString(raw)
+	s.Proof = object.ProofEncoding.EncodeToString(raw)
 	s.Key = object.WithProof(s.Key, s.Proof)
 	return s, nil
 }
@@ -52,7 +50,7 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 		by, _ := r.adoptedSegments.Find(s.Key)
 		return by
 	}
-	proof, ok := segmentproof.Of(s)
+	proof, ok := object.ProofOf(s)
 	if !ok {
 		return trust.Verdict{State: trust.Forged}
 	}
@@ -78,10 +76,10 @@ func (r *Repo) proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, erro
 		}
 		return body, nil
 	}
-	proof, ok := segmentproof.Of(s)
+	proof, ok := object.ProofOf(s)
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("read segment %s: %w: no proof in its name", s.Key,
-			sealed.ErrDamaged), body.Close())
+			object.ErrDamaged), body.Close())
 	}
 	return &provenBody{ReadCloser: body, key: s.Key, want: proof.Sum, sum: sha256.New()}, nil
 }
@@ -99,7 +97,7 @@ func (p *provenBody) Read(b []byte) (int, error) {
 	p.sum.Write(b[:n])
 	if errors.Is(err, io.EOF) && [sha256.Size]byte(p.sum.Sum(nil)) != p.want {
 		return n, fmt.Errorf("read segment %s: %w: its bytes do not have the signed hash", p.key,
-			sealed.ErrDamaged)
+			object.ErrDamaged)
 	}
 	return n, err
 }

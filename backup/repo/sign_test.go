@@ -7,12 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -26,7 +24,7 @@ func openAs(t testing.TB, st store.Store, cluster string, p *trust.Policy) *Repo
 }
 
 // putAs stores a backup that a host has signed.
-func putAs(t testing.TB, r *Repo, m *manifest.Manifest, data []byte) Entry {
+func putAs(t testing.TB, r *Repo, m *object.Manifest, data []byte) Entry {
 	t.Helper()
 	if err := r.PutData(t.Context(), m, repotest.Source(data)); err != nil {
 		t.Fatal(err)
@@ -183,8 +181,8 @@ func TestForgedSegment(t *testing.T) {
 		t.Errorf("another cluster: %+v, want a forgery", v)
 	}
 	repotest.PutRaw(t, st, "main/"+good.Key, []byte("changed"))
-	if err := read(good); !errors.Is(err, sealed.ErrDamaged) {
-		t.Errorf("replaced bytes: %v, want %v", err, sealed.ErrDamaged)
+	if err := read(good); !errors.Is(err, object.ErrDamaged) {
+		t.Errorf("replaced bytes: %v, want %v", err, object.ErrDamaged)
 	}
 }
 

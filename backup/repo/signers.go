@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/atomicfile"
@@ -20,14 +20,14 @@ import (
 // signersLists are the lists of allowed signers in a repository. The newest one of an operator says which
 // hosts are allowed. A revocation in any list of an operator or of the join code counts for good.
 type signersLists struct {
-	docs  *sealed.Documents
+	docs  *object.Documents
 	whole store.Store
 }
 
 // ofRoster returns the lists of the repository that has the masters' roster.
 func (l signersLists) ofRoster() signersLists {
 	if p := l.docs.Trust; p != nil && p.RosterCluster != "" && p.RosterCluster != l.docs.Cluster {
-		l.docs = &sealed.Documents{
+		l.docs = &object.Documents{
 			Store: scoped{st: l.whole, prefix: p.RosterCluster + "/"}, Cluster: p.RosterCluster, Trust: p,
 		}
 	}
@@ -45,7 +45,7 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 	var hosts []trust.Pin
 	var failed error
 	var wg sync.WaitGroup
-	wg.Go(func() { hosts, failed = roster.Hosts(ctx, main.docs) })
+	wg.Go(func() { hosts, failed = coord.RosterHosts(ctx, main.docs) })
 	s, err := l.read(ctx) // if the store is unreachable, it still has the remembered lists
 	wg.Wait()
 	for _, pin := range hosts {
@@ -61,7 +61,7 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 		shared, err = main.read(ctx)
 		main.applyRevocations(ctx, shared, err == nil)
 	}
-	if err = cmp.Or(sealed.ExceptRefusal(failed), err); err != nil {
+	if err = cmp.Or(object.ExceptRefusal(failed), err); err != nil {
 		return "", err
 	}
 	if newer := cmp.Or(l.docs.Trust.Newer(), failed); newer != nil { // backups must go on

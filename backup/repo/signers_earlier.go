@@ -10,11 +10,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/adoption"
-	"etcd-steward/internal/backup/segmentproof"
 )
 
 // A revocation is compared with the time at which the store received an object, and a copy receives it later.
@@ -22,9 +19,9 @@ import (
 
 const (
 	// earlierPrefix is where released programs copy documents, and expect no list.
-	earlierPrefix = adoption.Prefix + "earlier/"
+	earlierPrefix = AdoptionPrefix + "earlier/"
 	earlierFormat = 4
-	// digestsMax keeps a document below sealed.MaxDocument.
+	// digestsMax keeps a document below object.MaxDocument.
 	digestsMax = 150_000
 	digestSize = len(trust.Digest{})
 	// earlierLimit bounds the reading of one set.
@@ -53,7 +50,7 @@ func (l signersLists) readEarlier(ctx context.Context, e earlierSet) func() map[
 		defer cancel()
 		var d earlierDocument
 		doc, _ := l.docs.Read(ctx, e.objectKey()) // without it, a restore asks about these objects
-		if sha256.Sum256(doc) != e.SHA256 || sealed.Unseal("signers", earlierFormat, doc, &d) != nil ||
+		if sha256.Sum256(doc) != e.SHA256 || object.Unseal("signers", earlierFormat, doc, &d) != nil ||
 			len(d.Digests)%digestSize != 0 {
 			return nil
 		}
@@ -73,7 +70,7 @@ func (l signersLists) SignEarlier(ctx context.Context, k trust.Key, until time.T
 	}
 	var d decision
 	for part := range slices.Chunk(digests, digestsMax*digestSize) {
-		doc, err := sealed.Seal("signers", earlierFormat, earlierDocument{k, until, part})
+		doc, err := object.Seal("signers", earlierFormat, earlierDocument{k, until, part})
 		set := earlierSet{k, until, sha256.Sum256(doc)}
 		if err == nil {
 			_, err = l.docs.Write(ctx, set.objectKey(), doc, store.PutOptions{IfAbsent: true})
@@ -101,7 +98,7 @@ func (l signersLists) digestsOf(ctx context.Context, k trust.Key, until time.Tim
 			continue
 		}
 		text, signature, err := l.signedText(ctx, k, info.Key)
-		if err != nil && !sealed.Unusable(err) {
+		if err != nil && !object.Unusable(err) {
 			return nil, fmt.Errorf("read %s: %w", info.Key, err)
 		}
 		if signature.Key == k && ring.Judge(trust.Host, text, signature, until).State == trust.Trusted {
@@ -116,12 +113,12 @@ func (l signersLists) digestsOf(ctx context.Context, k trust.Key, until time.Tim
 func (l signersLists) signedText(ctx context.Context, k trust.Key, key string,
 ) (text []byte, s trust.Signature, _ error) {
 	plain, encoded := object.SplitProof(key)
-	if proof, ok := segmentproof.Of(object.Segment{Proof: encoded}); ok && proof.Signer == k.ID() {
+	if proof, ok := object.ProofOf(object.Segment{Proof: encoded}); ok && proof.Signer == k.ID() {
 		return segmentText(l.docs, plain, proof.Sum), trust.Signature{Key: k, Bytes: proof.Signature}, nil
 	}
 	isBelow := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 	isNeeded := strings.Contains(key, "/snapshots/") || slices.ContainsFunc([]string{
-		object.KitsPrefix, successorsPrefix, adoption.Prefix, object.CoordinationPrefix + "history/",
+		object.KitsPrefix, successorsPrefix, AdoptionPrefix, object.CoordinationPrefix + "history/",
 	}, isBelow)
 	if !isNeeded || !strings.HasSuffix(key, ".json") {
 		return nil, s, nil

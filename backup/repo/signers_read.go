@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -85,11 +84,11 @@ type storedLists struct {
 // read returns the remembered lists even with an error.
 func (l signersLists) read(ctx context.Context) (*storedLists, error) {
 	s := &storedLists{lists: l.readRemembered(ctx)}
-	listed, err := sealed.List(ctx, l.docs, signersPrefix, parseSignersKey)
+	listed, err := object.ListNamed(ctx, l.docs, signersPrefix, parseSignersKey)
 	if errors.Is(err, store.Denied) && !l.docs.Trust.Ring.Knows(trust.Operator) {
 		err = nil // a role that cannot list restores nothing
 	}
-	slices.SortFunc(listed, func(a, b sealed.Named[int]) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(listed, func(a, b object.Named[int]) int { return cmp.Compare(a.ID, b.ID) })
 	for _, n := range listed {
 		s.serials = append(s.serials, n.ID)
 	}
@@ -113,28 +112,28 @@ func (l signersLists) read(ctx context.Context) (*storedLists, error) {
 }
 
 // readOne returns nil for a document that was removed since the listing.
-func (l signersLists) readOne(ctx context.Context, n sealed.Named[int]) (*listDocument, error) {
-	doc, err := []byte(nil), fmt.Errorf("%w: it has %d bytes", sealed.ErrDamaged, n.Size)
+func (l signersLists) readOne(ctx context.Context, n object.Named[int]) (*listDocument, error) {
+	doc, err := []byte(nil), fmt.Errorf("%w: it has %d bytes", object.ErrDamaged, n.Size)
 	if n.Size <= listMax {
 		doc, err = l.docs.Read(ctx, n.Key)
 	}
 	switch {
 	case errors.Is(err, store.NotFound):
 		return nil, nil
-	case sealed.ExceptRefusal(err) != nil && !sealed.Unusable(err):
+	case object.ExceptRefusal(err) != nil && !object.Unusable(err):
 		return nil, fmt.Errorf("read %s: %w", n.Key, err)
 	}
-	if newer := sealed.Newer(doc); newer != nil { // here, a host's signature is not enough
+	if newer := object.Newer(doc); newer != nil { // here, a host's signature is not enough
 		signed, _ := l.docs.Judge(ctx, trust.Operator, n.Key, doc, time.Time{})
 		if by := l.authorityOf(signed); by != byAnybody {
-			refusal := sealed.Refusal(fmt.Errorf("%s: %w", n.Key, newer))
+			refusal := object.Refusal(fmt.Errorf("%s: %w", n.Key, newer))
 			return &listDocument{serial: n.ID, by: by, problem: refusal}, nil
 		}
 		err = newer
 	}
 	d := l.open(ctx, doc)
 	if err == nil && d.serial != n.ID {
-		err = cmp.Or(d.problem, fmt.Errorf("%w: it is list %d", sealed.ErrDamaged, d.serial))
+		err = cmp.Or(d.problem, fmt.Errorf("%w: it is list %d", object.ErrDamaged, d.serial))
 	}
 	if err != nil {
 		d = &listDocument{serial: n.ID, problem: err}
@@ -146,10 +145,10 @@ func (l signersLists) readOne(ctx context.Context, n sealed.Named[int]) (*listDo
 // open checks a document's seal and its signature, which covers its key.
 func (l signersLists) open(ctx context.Context, doc []byte) *listDocument {
 	d := &listDocument{signers: &trust.AllowedSigners{}}
-	err := sealed.Unseal("signers", signersFormat, doc, d.signers)
-	if d.serial = d.signers.Serial; errors.Is(err, sealed.ErrNewerFormat) {
+	err := object.Unseal("signers", signersFormat, doc, d.signers)
+	if d.serial = d.signers.Serial; errors.Is(err, object.ErrNewerFormat) {
 		d.signers, d.decision = nil, &decision{}
-		err = sealed.Unseal("signers", decisionFormat, doc, d.decision)
+		err = object.Unseal("signers", decisionFormat, doc, d.decision)
 		d.serial = d.decision.Serial
 	} else if err == nil {
 		err = d.signers.Validate()
@@ -176,7 +175,7 @@ func (l signersLists) open(ctx context.Context, doc []byte) *listDocument {
 // newer returns the refusal of an authority's document of a newer version, or nil.
 func (s *storedLists) newer() error {
 	for _, d := range s.lists {
-		if sealed.IsRefusal(d.problem) {
+		if object.IsRefusal(d.problem) {
 			return d.problem
 		}
 	}

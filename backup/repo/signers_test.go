@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -114,7 +114,7 @@ func (l signersLists) writeList(ctx context.Context, s *storedLists, list *trust
 	if err := list.Validate(); err != nil {
 		return err
 	}
-	doc, err := sealed.Seal("signers", signersFormat, list)
+	doc, err := object.Seal("signers", signersFormat, list)
 	if err == nil {
 		doc, err = l.write(ctx, list.Serial, doc, by)
 	}
@@ -126,7 +126,7 @@ func (l signersLists) writeList(ctx context.Context, s *storedLists, list *trust
 
 func (l signersLists) writeDecision(ctx context.Context, s *storedLists, d decision, by *trust.Signer) error {
 	d.Serial = s.nextSerial()
-	doc, err := sealed.Seal("signers", decisionFormat, d)
+	doc, err := object.Seal("signers", decisionFormat, d)
 	if err == nil {
 		_, err = l.write(ctx, d.Serial, doc, by)
 	}

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -21,7 +19,7 @@ var ErrNoData = errors.New("the data object is missing")
 
 // Manifest is Inspect for using the backup: it refuses one that is not trusted (trust.ErrUntrusted,
 // fail.Unsafe).
-func (r *Repo) Manifest(ctx context.Context, e Entry) (*manifest.Manifest, error) {
+func (r *Repo) Manifest(ctx context.Context, e Entry) (*object.Manifest, error) {
 	m, err := r.Inspect(ctx, e)
 	if err != nil {
 		return nil, err
@@ -38,7 +36,7 @@ func (r *Repo) Manifest(ctx context.Context, e Entry) (*manifest.Manifest, error
 
 // Inspect reads and checks the manifest of one entry, whoever signed it. The data object must exist with the
 // size in the manifest (ErrNoData, ErrDamaged). Inspect requests the size if the listing did not have it.
-func (r *Repo) Inspect(ctx context.Context, e Entry) (*manifest.Manifest, error) {
+func (r *Repo) Inspect(ctx context.Context, e Entry) (*object.Manifest, error) {
 	m, err := ReadManifest(ctx, r, e)
 	if err != nil {
 		return nil, err
@@ -54,28 +52,28 @@ func (r *Repo) Inspect(ctx context.Context, e Entry) (*manifest.Manifest, error)
 		return nil, fmt.Errorf("backup %s: %w", e.ID, err)
 	case data.Size != m.Object.Size:
 		return nil, fmt.Errorf("backup %s: %w: %s has %d bytes, its manifest says %d", e.ID,
-			sealed.ErrDamaged, m.Object.Key, data.Size, m.Object.Size)
+			object.ErrDamaged, m.Object.Key, data.Size, m.Object.Size)
 	}
 	return m, nil
 }
 
 // ReadManifest reads and checks the manifest of an entry, whoever signed it, but not its data.
-func ReadManifest(ctx context.Context, r *Repo, e Entry) (*manifest.Manifest, error) {
+func ReadManifest(ctx context.Context, r *Repo, e Entry) (*object.Manifest, error) {
 	key := object.ManifestKey(e.Timeline, e.Revision, e.ID)
 	doc, err := r.docs.Read(ctx, key)
-	if err != nil && !errors.Is(err, sealed.ErrDamaged) {
+	if err != nil && !errors.Is(err, object.ErrDamaged) {
 		return nil, fmt.Errorf("backup %s: %w", e.ID, err)
 	}
-	var m *manifest.Manifest
+	var m *object.Manifest
 	if err == nil {
-		m, err = manifest.Decode(doc)
+		m, err = object.DecodeManifest(doc)
 	}
 	if err != nil {
 		return nil, explainUnsigned(ctx, r.docs, e, doc, fmt.Errorf("backup %s: %s: %w", e.ID, key, err))
 	}
 	if m.Cluster != r.docs.Cluster || object.ManifestKey(m.Timeline, m.Database.Revision, m.ID) != key {
 		return nil, fmt.Errorf("backup %s: %s: %w: it describes backup %s of cluster %q at revision %d of %s",
-			e.ID, key, sealed.ErrDamaged, m.ID, m.Cluster, m.Database.Revision, m.Timeline)
+			e.ID, key, object.ErrDamaged, m.ID, m.Cluster, m.Database.Revision, m.Timeline)
 	}
 	if r.docs.Trust != nil {
 		m.Signed, m.Signature = r.docs.Judge(ctx, trust.Host, key, doc, e.Manifest.Modified)
@@ -88,8 +86,8 @@ func ReadManifest(ctx context.Context, r *Repo, e Entry) (*manifest.Manifest, er
 
 // explainUnsigned adds to the error of a manifest that no trusted host has signed it. If only pinned keys
 // count, it is then ignored. Otherwise, an attacker could block a restore with an unreadable newest backup.
-func explainUnsigned(ctx context.Context, docs *sealed.Documents, e Entry, doc []byte, wrong error) error {
-	if !docs.Trust.Decided() && !errors.Is(wrong, sealed.ErrNewerFormat) {
+func explainUnsigned(ctx context.Context, docs *object.Documents, e Entry, doc []byte, wrong error) error {
+	if !docs.Trust.Decided() && !errors.Is(wrong, object.ErrNewerFormat) {
 		return wrong
 	}
 	v, _ := docs.Judge(ctx, trust.Host, e.key(), doc, e.Manifest.Modified)
@@ -108,24 +106,24 @@ func explainUnsigned(ctx context.Context, docs *sealed.Documents, e Entry, doc [
 }
 
 // encodeManifest signs a manifest, unless it is a copy, which keeps the signature of the original.
-func encodeManifest(docs *sealed.Documents, key string, m *manifest.Manifest) ([]byte, error) {
+func encodeManifest(docs *object.Documents, key string, m *object.Manifest) ([]byte, error) {
 	if m.Signed.State == "" {
 		if err := m.Validate(); err != nil {
 			return nil, err
 		}
-		return docs.Seal(key, "snapshot", manifest.Format, m)
+		return docs.Seal(key, "snapshot", object.ManifestFormat, m)
 	}
-	doc, err := manifest.Encode(m)
+	doc, err := object.EncodeManifest(m)
 	if err != nil || m.Signature == (trust.Signature{}) {
 		return doc, err
 	}
-	return sealed.WithSignature(doc, m.Signature)
+	return object.WithSignature(doc, m.Signature)
 }
 
 // PutData stores a snapshot's data: exclusively, with the hash in the manifest and the store's lock, whose
 // end it sets in m. It needs only the ID, timeline, revision and object of m, so the database can still be
 // read at the same time.
-func (r *Repo) PutData(ctx context.Context, m *manifest.Manifest, src store.Source) error {
+func (r *Repo) PutData(ctx context.Context, m *object.Manifest, src store.Source) error {
 	o := m.Object
 	switch {
 	case o.Key != object.DataKey(m.Timeline, m.Database.Revision, m.ID, o.Encrypted()):
@@ -147,7 +145,7 @@ func (r *Repo) PutData(ctx context.Context, m *manifest.Manifest, src store.Sour
 }
 
 // PutManifest completes a backup after PutData. A manifest never changes.
-func (r *Repo) PutManifest(ctx context.Context, m *manifest.Manifest) error {
+func (r *Repo) PutManifest(ctx context.Context, m *object.Manifest) error {
 	if m.Cluster != r.docs.Cluster {
 		return fmt.Errorf("put the manifest of backup %s: it is of cluster %q, this is the repository of %q",
 			m.ID, m.Cluster, r.docs.Cluster)
@@ -170,6 +168,6 @@ func (r *Repo) PutManifest(ctx context.Context, m *manifest.Manifest) error {
 }
 
 // Data reads length bytes of a backup's object from offset; a negative length means to the end.
-func (r *Repo) Data(ctx context.Context, m *manifest.Manifest, offset, length int64) (io.ReadCloser, error) {
+func (r *Repo) Data(ctx context.Context, m *object.Manifest, offset, length int64) (io.ReadCloser, error) {
 	return r.docs.Store.Get(ctx, m.Object.Key, offset, length)
 }

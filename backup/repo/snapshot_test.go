@@ -9,12 +9,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/integration/storetest"
 )
 
 func TestManifestRoundTrip(t *testing.T) {
@@ -67,7 +65,7 @@ func TestManifestChecks(t *testing.T) {
 	}
 	foreign := *m
 	foreign.Cluster = "other"
-	foreignDoc, err := manifest.Encode(&foreign)
+	foreignDoc, err := object.EncodeManifest(&foreign)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,31 +77,31 @@ func TestManifestChecks(t *testing.T) {
 		"with a wrong object name": repotest.Reseal(t, raw, `"key": "cdf8`, `"key": "cdf9`),
 	} {
 		repotest.PutRaw(t, r.Store(), key, doc)
-		if _, err := r.Manifest(t.Context(), e); !errors.Is(err, sealed.ErrDamaged) ||
+		if _, err := r.Manifest(t.Context(), e); !errors.Is(err, object.ErrDamaged) ||
 			!strings.Contains(err.Error(), string(m.ID)) {
-			t.Errorf("%s: %v, want %v with the ID", name, err, sealed.ErrDamaged)
+			t.Errorf("%s: %v, want %v with the ID", name, err, object.ErrDamaged)
 		}
 	}
-	newer, err := sealed.Seal("snapshot", 2, m)
+	newer, err := object.Seal("snapshot", 2, m)
 	if err != nil {
 		t.Fatal(err)
 	}
 	repotest.PutRaw(t, r.Store(), key, newer)
-	if _, err := r.Manifest(t.Context(), e); !errors.Is(err, sealed.ErrNewerFormat) {
-		t.Errorf("newer: %v, want %v", err, sealed.ErrNewerFormat)
+	if _, err := r.Manifest(t.Context(), e); !errors.Is(err, object.ErrNewerFormat) {
+		t.Errorf("newer: %v, want %v", err, object.ErrNewerFormat)
 	}
 	repotest.PutRaw(t, r.Store(), key, raw)
 
 	data := repotest.GetRaw(t, r.Store(), m.Object.Key)
 	repotest.PutRaw(t, r.Store(), m.Object.Key, data[1:])
-	if _, err := r.Manifest(t.Context(), bare); !errors.Is(err, sealed.ErrDamaged) {
-		t.Errorf("shorter data: %v, want %v", err, sealed.ErrDamaged)
+	if _, err := r.Manifest(t.Context(), bare); !errors.Is(err, object.ErrDamaged) {
+		t.Errorf("shorter data: %v, want %v", err, object.ErrDamaged)
 	}
 	if err := r.Store().Delete(t.Context(), m.Object.Key); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Manifest(t.Context(), bare); !errors.Is(err, ErrNoData) ||
-		errors.Is(err, sealed.ErrDamaged) {
+		errors.Is(err, object.ErrDamaged) {
 		t.Errorf("no data: %v, want %v", err, ErrNoData)
 	}
 	if err := r.Store().Delete(t.Context(), key); err != nil {
@@ -125,7 +123,7 @@ func TestPutRefuses(t *testing.T) {
 	short := repotest.Source(data)
 	short.Reader = repotest.Source(data[:9]).Reader
 	for name, c := range map[string]struct {
-		m   *manifest.Manifest
+		m   *object.Manifest
 		src store.Source
 	}{
 		"another size": {m, repotest.Source(wrong)},
@@ -176,9 +174,9 @@ func TestDeathWhileWriting(t *testing.T) {
 	for at := range 8 {
 		st, _ := repotest.FileStore(t)
 		n := 0
-		dying := faults.Wrap(st, faults.Hooks{Before: func(_ context.Context, op, key string) error {
+		dying := storetest.WithHooks(st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
 			if n++; n > at {
-				return faults.Dead(op, key)
+				return storetest.DeadError(op, key)
 			}
 			return nil
 		}})

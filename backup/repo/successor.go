@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -47,7 +46,7 @@ func (r *Repo) AddSuccessor(ctx context.Context, s Successor) error {
 	_, err = r.docs.Write(ctx, successorKey(s.ClusterID), doc, store.PutOptions{IfAbsent: true})
 	if errors.Is(err, store.Exists) {
 		_, _, err = readSuccessor(ctx, r.docs, s.ClusterID) // a damaged record does not count
-		if errors.Is(err, sealed.ErrNewerFormat) {
+		if errors.Is(err, object.ErrNewerFormat) {
 			return nil
 		}
 	}
@@ -63,14 +62,14 @@ func (r *Repo) AddSuccessor(ctx context.Context, s Successor) error {
 // restore. Admit accepts all records: they allow nothing that a forged backup would not allow, and a restored
 // machine must be able to continue its backups.
 func (r *Repo) Successors(ctx context.Context) (all, claimed []Successor, bad []error, err error) {
-	listed, err := sealed.List(ctx, r.docs, successorsPrefix, parseSuccessorKey)
+	listed, err := object.ListNamed(ctx, r.docs, successorsPrefix, parseSuccessorKey)
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	for _, record := range listed {
 		s, doc, err := readSuccessor(ctx, r.docs, record.ID)
 		switch {
-		case errors.Is(err, sealed.ErrDamaged), errors.Is(err, sealed.ErrNewerFormat):
+		case errors.Is(err, object.ErrDamaged), errors.Is(err, object.ErrNewerFormat):
 			bad = append(bad, err)
 			continue
 		case err != nil:
@@ -91,7 +90,7 @@ func (r *Repo) Successors(ctx context.Context) (all, claimed []Successor, bad []
 }
 
 // readSuccessor returns a record and its document; no document if there is none.
-func readSuccessor(ctx context.Context, docs *sealed.Documents, id object.ClusterID) (s Successor, doc []byte,
+func readSuccessor(ctx context.Context, docs *object.Documents, id object.ClusterID) (s Successor, doc []byte,
 	err error,
 ) {
 	key := successorKey(id)
@@ -100,14 +99,14 @@ func readSuccessor(ctx context.Context, docs *sealed.Documents, id object.Cluste
 		return s, nil, nil
 	}
 	if err == nil {
-		err = sealed.Unseal("successor", successorFormat, doc, &s)
+		err = object.Unseal("successor", successorFormat, doc, &s)
 	}
 	if err == nil && s.ClusterID != id {
-		err = fmt.Errorf("%w: it describes cluster %s", sealed.ErrDamaged, s.ClusterID)
+		err = fmt.Errorf("%w: it describes cluster %s", object.ErrDamaged, s.ClusterID)
 	}
 	if err == nil && (min(s.Revision, s.NewRevision) < 0 ||
 		max(s.Revision, s.NewRevision) > object.RevisionMax) {
-		err = fmt.Errorf("%w: revision %d restored as %d is impossible", sealed.ErrDamaged, s.Revision,
+		err = fmt.Errorf("%w: revision %d restored as %d is impossible", object.ErrDamaged, s.Revision,
 			s.NewRevision)
 	}
 	if err != nil {

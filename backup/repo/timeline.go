@@ -1,9 +1,6 @@
 package repo
 
-import (
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/object"
-)
+import "etcd-steward/backup/repo/object"
 
 // NextTimeline returns the timeline of a snapshot of cluster id at revision rev, from a member at a raft
 // term.
@@ -16,7 +13,7 @@ import (
 //
 // The catalog must be listed before the snapshot's stream begins, as later backups may be newer than the
 // snapshot. A history that was cut and has since exceeded both revision and term is not detected here.
-func NextTimeline(c *Catalog, last *manifest.Manifest, id object.ClusterID, rev object.Revision, term uint64,
+func NextTimeline(c *Catalog, last *object.Manifest, id object.ClusterID, rev object.Revision, term uint64,
 	quorum bool,
 ) object.Timeline {
 	// also a backup whose data was lost

@@ -4,9 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/repotest"
 )
 
 // All small cases: up to two backups of this cluster and one of another, on two cuts, complete or not, at
@@ -54,11 +53,11 @@ func TestNextTimelineExhaustive(t *testing.T) {
 
 func checkNext(t *testing.T, c *Catalog, lastTerm uint64, rev object.Revision, term uint64, quorum bool) {
 	t.Helper()
-	var last *manifest.Manifest
+	var last *object.Manifest
 	if e, ok := c.NewestOf(repotest.ClusterA); ok && lastTerm > 0 {
-		last = &manifest.Manifest{
-			Timeline: e.Timeline, Database: manifest.Database{Revision: e.Revision},
-			Source: manifest.Source{RaftTerm: lastTerm},
+		last = &object.Manifest{
+			Timeline: e.Timeline, Database: object.Database{Revision: e.Revision},
+			Source: object.Source{RaftTerm: lastTerm},
 		}
 	}
 	got := NextTimeline(c, last, repotest.ClusterA, rev, term, quorum)
@@ -95,10 +94,10 @@ func checkNext(t *testing.T, c *Catalog, lastTerm uint64, rev object.Revision, t
 // The stories behind the rule.
 func TestNextTimelineStories(t *testing.T) {
 	a1 := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
-	described := func(tl object.Timeline, rev object.Revision, term uint64) *manifest.Manifest {
-		return &manifest.Manifest{
-			Timeline: tl, Database: manifest.Database{Revision: rev},
-			Source: manifest.Source{RaftTerm: term},
+	described := func(tl object.Timeline, rev object.Revision, term uint64) *object.Manifest {
+		return &object.Manifest{
+			Timeline: tl, Database: object.Database{Revision: rev},
+			Source: object.Source{RaftTerm: term},
 		}
 	}
 	at := func(h int) time.Time { return repotest.Day.Add(time.Duration(h) * time.Hour) }
@@ -155,7 +154,7 @@ func TestTimelineOfRecorder(t *testing.T) {
 func TestTimelineByManifest(t *testing.T) {
 	line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 	c := newCatalog(entry(line, 5, repotest.Day, true, true))
-	last := &manifest.Manifest{Timeline: line, Database: manifest.Database{Revision: 7}}
+	last := &object.Manifest{Timeline: line, Database: object.Database{Revision: 7}}
 	for rev, want := range map[object.Revision]uint32{6: 2, 7: 1} {
 		if got := NextTimeline(c, last, line.Cluster, rev, 1, true); got.Cut != want {
 			t.Errorf("revision %d: %s, want cut %d", rev, got, want)

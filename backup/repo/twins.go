@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 )
 
@@ -82,10 +82,10 @@ func (r *Repo) rankTwins(ctx context.Context, same []Entry) (signed bool, err er
 		}
 		m, err := ReadManifest(ctx, r, e)
 		switch {
-		case err == nil && m.Signed.State == trust.Trusted, sealed.IsRefusal(err):
+		case err == nil && m.Signed.State == trust.Trusted, object.IsRefusal(err):
 			same[0], same[i] = same[i], same[0]
 			return true, nil
-		case err != nil && !sealed.Unusable(err):
+		case err != nil && !object.Unusable(err):
 			return false, err
 		}
 	}

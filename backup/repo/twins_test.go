@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 )
 
 // TestTwins checks which of several backups with one ID counts: the one that a trusted host has signed, or

@@ -9,7 +9,6 @@ import (
 	"path"
 	"slices"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -90,8 +89,8 @@ func batchesBy(ctx context.Context, r *Repo, segs []object.Segment,
 	list memberLister,
 ) iter.Seq2[[]object.Segment, error] {
 	return func(yield func([]object.Segment, error) bool) {
-		for group := range fold.Groups(segs, fold.BatchSize) {
-			batch, err := unfoldBy(ctx, r, group, fold.Every, list)
+		for group := range GroupSegments(segs, FoldBatchSize) {
+			batch, err := unfoldBy(ctx, r, group, EveryFold, list)
 			if !yield(batch, err) || err != nil {
 				return
 			}
@@ -103,12 +102,12 @@ func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object
 	if kept := r.keptMembers(ctx, folds); kept != nil {
 		return kept, nil
 	}
-	members, err := listByFold(ctx, r, folds, fold.AppendMember)
+	members, err := listByFold(ctx, r, folds, AppendFoldMember)
 	if err != nil {
 		return nil, err
 	}
 	for i, f := range folds {
-		if !fold.Complete(f, members[i]) {
+		if !IsFoldComplete(f, members[i]) {
 			return nil, fail.New(fail.Wanting,
 				fmt.Errorf("segments of revisions %d to %d: %w", f.First, f.Last, ErrFoldChanged),
 				hint.F("repeat the command; `{steward backup list}` shows what can be restored now"))
@@ -119,7 +118,7 @@ func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object
 }
 
 func listRemaining(ctx context.Context, r *Repo, folds []object.Segment) ([]object.Segment, error) {
-	members, err := listByFold(ctx, r, folds, fold.AppendRemaining)
+	members, err := listByFold(ctx, r, folds, AppendRemainingMember)
 	return slices.Concat(members...), err
 }
 

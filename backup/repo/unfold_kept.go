@@ -7,9 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/segmentcache"
 )
 
 // A command with a segmentcache can keep the members of folds on disk, and so lists each of them once.
@@ -25,10 +23,10 @@ func (r *Repo) keepMembers(ctx context.Context, segs, listed []object.Segment) {
 		if f.Fold == nil {
 			continue
 		}
-		segmentcache.KeepListing(ctx, r.listingName(f), func() []byte {
+		CacheListing(ctx, r.listingName(f), func() []byte {
 			end, _ := slices.BinarySearchFunc(listed, f.Fold.Before,
 				func(s object.Segment, key string) int { return strings.Compare(s.Key, key) })
-			members := slices.Clone(listed[max(0, end-fold.Count(f)):end])
+			members := slices.Clone(listed[max(0, end-CountSegments(f)):end])
 			for i := range members {
 				members[i].Judged = nil // the fold has the verdict
 			}
@@ -43,15 +41,15 @@ func (r *Repo) keepMembers(ctx context.Context, segs, listed []object.Segment) {
 func (r *Repo) keptMembers(ctx context.Context, folds []object.Segment) (all []object.Segment) {
 	for _, f := range folds {
 		var listed []object.Segment
-		data := segmentcache.Listing(ctx, r.listingName(f))
+		data := CachedListing(ctx, r.listingName(f))
 		if data == nil || gob.NewDecoder(bytes.NewReader(data)).Decode(&listed) != nil {
 			return nil
 		}
 		var members []object.Segment
 		for _, s := range listed {
-			members = fold.AppendMember(f, members, s)
+			members = AppendFoldMember(f, members, s)
 		}
-		if !fold.Complete(f, members) {
+		if !IsFoldComplete(f, members) {
 			return nil
 		}
 		all = append(all, members...)

@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"etcd-steward/backup/wire"
 )
 
 // ErrMalformed is returned for bytes that are not a record as etcd writes it.
@@ -79,7 +77,7 @@ const (
 // ParseKeyValue decodes a record's value without copying it: Key and Value point into b. Unknown fields are
 // ignored.
 func ParseKeyValue(b []byte) (kv KeyValue, err error) {
-	err = wire.EachField(b, func(field protowire.Number, number uint64, data []byte) error {
+	err = EachField(b, func(field protowire.Number, number uint64, data []byte) error {
 		switch {
 		case field == fieldKey && data != nil:
 			kv.Key = data
@@ -109,7 +107,7 @@ var errKeyValue = fmt.Errorf("%w: its value is not a KeyValue", ErrMalformed)
 // empty value that etcdutl's --bump-revision writes.
 func (r Record) Key() (key []byte, err error) {
 	// etcd marshals fields in order, so the key comes first; protobuf does not promise it.
-	err = wire.EachField(r.Value, func(field protowire.Number, _ uint64, data []byte) error {
+	err = EachField(r.Value, func(field protowire.Number, _ uint64, data []byte) error {
 		if field != fieldKey || data == nil {
 			return nil
 		}

@@ -1,4 +1,3 @@
-// Package revision has etcd's revisions as a type, and the records that etcd stores under them.
 package revision
 
 import (

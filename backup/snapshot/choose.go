@@ -8,12 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 )
 
 // Access says how to reach a cluster: its Endpoints, and TLS, Username and Password if it needs them.
@@ -46,7 +44,7 @@ type Member struct {
 	// Quorum reports whether the cluster could commit.
 	Quorum bool
 	// Members are the cluster's members as this one knows them; nil if it does not say.
-	Members []manifest.ClusterMember
+	Members []object.ClusterMember
 	// Note tells people in one line why this member was chosen.
 	Note string
 }
@@ -102,7 +100,7 @@ func Choose(v *probe.View, local bool) (Member, error) {
 	}
 	for _, o := range best.Members {
 		m.Members = append(m.Members,
-			manifest.ClusterMember{Name: o.Name, PeerURLs: o.PeerURLs, ClientURLs: o.ClientURLs})
+			object.ClusterMember{Name: o.Name, PeerURLs: o.PeerURLs, ClientURLs: o.ClientURLs})
 	}
 	return m, nil
 }
@@ -115,7 +113,7 @@ func rank(v *probe.View, local bool) ([]candidate, error) {
 		return nil, err
 	}
 	all := make([]candidate, len(answering))
-	cluster := sides.Among(answering)
+	cluster := probe.SidesAmong(answering)
 	for i, a := range answering {
 		all[i] = assess(v, a, cluster)
 	}
@@ -133,7 +131,7 @@ func rank(v *probe.View, local bool) ([]candidate, error) {
 }
 
 // assess grades a member.
-func assess(v *probe.View, a *probe.Answer, cluster sides.Cluster) candidate {
+func assess(v *probe.View, a *probe.Answer, cluster probe.Grouping) candidate {
 	state := cluster.StateOf(a.MemberID)
 	corrupt := func(al probe.Alarm) bool {
 		return al.Kind == "CORRUPT" && (al.Member == a.MemberID || al.Member == 0)
@@ -146,13 +144,13 @@ func assess(v *probe.View, a *probe.Answer, cluster sides.Cluster) candidate {
 		c.grade, c.note = gradeCorrupt, "its data is corrupt (alarm CORRUPT)"
 	case a.Learner:
 		c.grade, c.note = gradeLearner, "a learner, which may lack history"
-	case state == sides.Diverged:
+	case state == probe.MemberDiverged:
 		c.grade, c.note = gradeDiverged, "its data differs from that of the others"
 	case lag > maxLag:
 		c.grade, c.note = gradeLagging, fmt.Sprintf("%d raft entries behind", lag)
-	case state == sides.CutOff, state == sides.Stuck:
+	case state == probe.MemberCutOff, state == probe.MemberStuck:
 		c.grade, c.note = gradeLagging, "it does not keep up with the others"
-	case state == sides.Unknown, slices.ContainsFunc(a.Alarms, corrupt) && !cluster.IsSplit():
+	case state == probe.MemberUnknown, slices.ContainsFunc(a.Alarms, corrupt) && !cluster.IsSplit():
 		c.grade, c.note = gradeDoubtful, "its data may differ from that of the others"
 	case a.Leader == a.MemberID:
 		c.grade, c.note = gradeLeader, "the leader"
@@ -178,7 +176,7 @@ func explain(v *probe.View, agreed probe.Agreement, all []candidate, local bool)
 		why = "the newest data of the members that answer"
 	case best.grade == gradeLeader:
 		why = "the leader, since no follower is suitable"
-	case sides.Of(v).IsSplit():
+	case probe.SidesOf(v).IsSplit():
 		why = "a follower, whose data not all members share"
 	default:
 		why = "a follower with the newest data"

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plaintext"
-	"etcd-steward/internal/space"
 )
 
 // smallDisk mounts a disk of n MiB.
@@ -44,7 +44,7 @@ func fillDisk(t *testing.T, dir string, n int64) {
 	defer f.Close()
 	size := int64(0)
 	for step := int64(64 << 20); step >= 4096; {
-		if has, err := space.Free(dir); err != nil {
+		if has, err := disk.FreeSpace(dir); err != nil {
 			t.Error(err)
 			return
 		} else if has-step < n || unix.Fallocate(int(f.Fd()), 0, size, step) != nil {
@@ -72,7 +72,7 @@ func TestDiskFills(t *testing.T) {
 	slow(t)
 	c := filled(t, lab.EtcdOptions{}, 60000)
 	for name, left := range map[string]int64{
-		"reserve": space.Reserve + 1<<20, "all": 0, "outline, reserve": space.Reserve + 1<<20, "outline, all": 0,
+		"reserve": disk.Reserve + 1<<20, "all": 0, "outline, reserve": disk.Reserve + 1<<20, "outline, all": 0,
 	} {
 		t.Run(name, func(t *testing.T) {
 			outline, taken := strings.HasPrefix(name, "outline"), int64(8<<20)
@@ -86,7 +86,7 @@ func TestDiskFills(t *testing.T) {
 				SpoolOptions{Dir: dir, Outline: outline})
 			wantError(t, err, "is full", "spool directory")
 			nothingLeft(t, dir)
-			if has, err := space.Free(small); err != nil || has < left+taken {
+			if has, err := disk.FreeSpace(small); err != nil || has < left+taken {
 				t.Errorf("%d bytes are free, want the %d that were left and what the spool had taken (%v)",
 					has, left, err)
 			}

@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/internal/host/disk"
 )
 
 // While a member sends a snapshot, it cannot reuse the pages that the snapshot needs, so every write may grow
@@ -31,7 +31,7 @@ func sizeAllowed(size, quota int64) int64 {
 // limitDisk returns what the spool's files call after each write, and a function that ends the watch over the
 // member.
 func (t *transfer) limitDisk(ctx context.Context) (wrote func(*os.File, int), stop func()) {
-	if !disklimit.Applies(ctx) {
+	if !disk.HasWriteLimit(ctx) {
 		return func(*os.File, int) {}, func() {}
 	}
 	limited, lift := context.WithCancel(ctx)
@@ -50,8 +50,8 @@ func (t *transfer) limitDisk(ctx context.Context) (wrote func(*os.File, int), st
 
 // awaitDisk waits for the limit in short steps, so that the watchdog sees no stall.
 func (t *transfer) awaitDisk(ctx context.Context, f *os.File, n int) {
-	for ; n > 0 && ctx.Err() == nil; n -= disklimit.Step {
-		disklimit.Wrote(ctx, f, int64(min(n, disklimit.Step)))
+	for ; n > 0 && ctx.Err() == nil; n -= disk.WriteLimitStep {
+		disk.Wrote(ctx, f, int64(min(n, disk.WriteLimitStep)))
 		t.dog.postpone()
 	}
 }

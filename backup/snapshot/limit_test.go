@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/internal/host/disk"
 )
 
 func TestSizeAllowed(t *testing.T) {
@@ -34,7 +34,7 @@ func TestLimitIsNoStall(t *testing.T) {
 	}
 	defer f.Close()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, abort := context.WithCancelCause(disklimit.With(t.Context(), disklimit.New(256<<10)))
+		ctx, abort := context.WithCancelCause(disk.WithWriteLimit(t.Context(), disk.NewWriteLimit(256<<10)))
 		tr, began := transfer{dog: startWatchdog(time.Second, abort)}, time.Now()
 		defer tr.dog.timer.Stop()
 		tr.awaitDisk(ctx, f, 8<<20)
@@ -66,7 +66,7 @@ func TestLimitLifted(t *testing.T) {
 			}
 		})
 	}
-	ctx, cancel := context.WithCancel(disklimit.With(t.Context(), disklimit.New(1<<10)))
+	ctx, cancel := context.WithCancel(disk.WithWriteLimit(t.Context(), disk.NewWriteLimit(1<<10)))
 	defer time.AfterFunc(lab.Busy(3*time.Minute), cancel).Stop()
 	s, err := Stream(ctx, cluster(t, c), m, o)
 	if err != nil {

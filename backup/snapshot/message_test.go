@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"etcd-steward/backup/wire"
+	"etcd-steward/backup/revision"
 )
 
 // cut splits a message into buffers at random places, as the network does.
@@ -26,7 +26,7 @@ func cut(rng *rand.Rand, b []byte) (s mem.BufferSlice) {
 func TestMessage(t *testing.T) {
 	const seed = 17
 	rng := rand.New(rand.NewPCG(seed, 0))
-	var m wire.Message
+	var m revision.RawMessage
 	for range 2000 {
 		want := &pb.SnapshotResponse{Header: &pb.ResponseHeader{
 			ClusterId: rng.Uint64(),
@@ -42,7 +42,7 @@ func TestMessage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (wire.Codec{}).Unmarshal(cut(rng, raw), &m); err != nil {
+		if err := (revision.RawCodec{}).Unmarshal(cut(rng, raw), &m); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		remaining, blob, err := parseMessage(m.Data)

@@ -17,7 +17,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"

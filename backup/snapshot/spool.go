@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/backup/dbfile/outline"
-	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plaintext"
@@ -35,8 +34,8 @@ type Spool struct {
 	// Seconds is how long the stream took, until the sealed object was complete.
 	Seconds float64
 
-	raw    *os.File       // the database or its outline
-	index  *outline.Index // nil unless it is an outline
+	raw    *os.File             // the database or its outline
+	index  *dbfile.OutlineIndex // nil unless it is an outline
 	object *os.File
 }
 

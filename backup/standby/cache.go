@@ -13,11 +13,11 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/scratch"
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -27,7 +27,7 @@ const (
 )
 
 // cacheName returns the name of a snapshot's stored object in a standby.
-func cacheName(m *manifest.Manifest) string { return m.Object.SHA256.String() + cacheSuffix }
+func cacheName(m *object.Manifest) string { return m.Object.SHA256.String() + cacheSuffix }
 
 // A Cache reads a standby's copy of a stored snapshot. Each block is compared with the SHA-256 in the
 // caller's manifest before it is decompressed, so the directory's owner need not be trusted.
@@ -40,9 +40,9 @@ type Cache struct {
 	Note func(string)
 }
 
-// Fetch writes a snapshot's content to f, as scratch.Fetch does. If it reports false, the caller must
+// Fetch writes a snapshot's content to f, as rebuild.FetchSnapshot does. If it reports false, the caller must
 // overwrite f from the store. The only error is that of ctx.
-func (c Cache) Fetch(ctx context.Context, m *manifest.Manifest, f *os.File) (bool, error) {
+func (c Cache) Fetch(ctx context.Context, m *object.Manifest, f *os.File) (bool, error) {
 	if c.Dir == "" {
 		return false, nil
 	}
@@ -58,7 +58,7 @@ func (c Cache) Fetch(ctx context.Context, m *manifest.Manifest, f *os.File) (boo
 	return err == nil, ctx.Err()
 }
 
-func (c Cache) decodeCached(ctx context.Context, d *rootdir.Dir, m *manifest.Manifest, f *os.File) error {
+func (c Cache) decodeCached(ctx context.Context, d *rootdir.Dir, m *object.Manifest, f *os.File) error {
 	cached, err := rootdir.Open(d.Join(cacheName(m)))
 	if err != nil {
 		return err
@@ -69,11 +69,11 @@ func (c Cache) decodeCached(ctx context.Context, d *rootdir.Dir, m *manifest.Man
 	if err != nil || dirErr != nil || ownerOf(file) != ownerOf(dir) { // a hard link to another user's file
 		return cmp.Or(err, dirErr, errors.New("the file does not belong to the owner of its directory"))
 	}
-	return scratch.Unpack(ctx, cached, m, f, c.Identities, c.Progress.Stage("fetch", m.Object.Size))
+	return rebuild.UnpackSnapshot(ctx, cached, m, f, c.Identities, c.Progress.Stage("fetch", m.Object.Size))
 }
 
 // fetchSnapshot writes a snapshot's content to f. It downloads the object unless an intact one is cached.
-func (u *update) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f *os.File) error {
+func (u *update) fetchSnapshot(ctx context.Context, m *object.Manifest, f *os.File) error {
 	c := Cache{Identities: u.Identities}
 	if err := c.decodeCached(ctx, u.dir, m, f); err == nil || ctx.Err() != nil ||
 		errors.Is(err, syscall.ENOSPC) {
@@ -91,7 +91,7 @@ func (u *update) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f *os.
 }
 
 // downloadSnapshot caches a stored object, unchecked.
-func (u *update) downloadSnapshot(ctx context.Context, m *manifest.Manifest) error {
+func (u *update) downloadSnapshot(ctx context.Context, m *object.Manifest) error {
 	body, err := u.Repo.Data(ctx, m, 0, -1)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (u *update) downloadSnapshot(ctx context.Context, m *manifest.Manifest) err
 		return err
 	}
 	// One more byte shows that an object is too long.
-	_, err = io.Copy(disklimit.Writer(ctx, f), io.LimitReader(body, m.Object.Size+1))
+	_, err = io.Copy(disk.LimitedWriter(ctx, f), io.LimitReader(body, m.Object.Size+1))
 	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		_ = os.Remove(f.Name())
 		return fmt.Errorf("download backup %s: %w", m.ID, err)
@@ -112,7 +112,7 @@ func (u *update) downloadSnapshot(ctx context.Context, m *manifest.Manifest) err
 
 // evictOthers removes unfinished downloads and all cached snapshots but m. It returns the bytes that m still
 // needs.
-func (u *update) evictOthers(m *manifest.Manifest) (missing int64, err error) {
+func (u *update) evictOthers(m *object.Manifest) (missing int64, err error) {
 	entries, err := os.ReadDir(u.dir.Join())
 	missing = m.Object.Size
 	for _, e := range entries {

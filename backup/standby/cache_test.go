@@ -14,18 +14,18 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 )
 
-func (r *rig) cacheOf(m *manifest.Manifest) string {
+func (r *rig) cacheOf(m *object.Manifest) string {
 	return r.file(m.Object.SHA256.String() + ".snapshot")
 }
 
 // readCache reports whether the cache has the snapshot's content, and the note about it.
-func (r *rig) readCache(m *manifest.Manifest) (used bool, note string) {
+func (r *rig) readCache(m *object.Manifest) (used bool, note string) {
 	r.t.Helper()
 	f := must(os.Create(filepath.Join(r.t.TempDir(), "db")))
 	defer f.Close()

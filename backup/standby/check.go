@@ -11,13 +11,12 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/platform"
-	"etcd-steward/internal/uptime"
 )
 
 const (
@@ -31,13 +30,13 @@ const (
 // A check records that an update has read the whole file, and has found it intact.
 type check struct {
 	// Began is when it began, and FromDisk when the last one began that emptied the page cache first.
-	Began    uptime.Moment `json:"began"`
-	FromDisk uptime.Moment `json:"from_disk"`
+	Began    platform.Moment `json:"began"`
+	FromDisk platform.Moment `json:"from_disk"`
 	// Revision and Sum are those of the head at that time.
 	Revision revision.Revision `json:"revision"`
 	Sum      uint64            `json:"sum"`
 	// Proof is the newest one that the file was found to have.
-	Proof *changes.Proof `json:"proof,omitempty"`
+	Proof *changelog.Proof `json:"proof,omitempty"`
 	// File is the file as the last update has left it.
 	File stamp `json:"file"`
 }
@@ -51,8 +50,8 @@ func (c *check) age() time.Duration {
 }
 
 // ageOf returns the time since m. A moment of another boot or in the future is infinitely old.
-func ageOf(m uptime.Moment) time.Duration {
-	if age := uptime.Now().Since(m); age > 0 {
+func ageOf(m platform.Moment) time.Duration {
+	if age := platform.CurrentMoment().Since(m); age > 0 {
 		return age
 	}
 	return math.MaxInt64
@@ -82,7 +81,7 @@ func stampAt(path string) stamp {
 
 // beginCheck returns the record of a check that begins now.
 func (u *update) beginCheck(h *held) (*check, error) {
-	c := &check{Began: uptime.Now(), Revision: h.Head.Revision, Sum: h.HeadSum, File: stampAt(u.path)}
+	c := &check{Began: platform.CurrentMoment(), Revision: h.Head.Revision, Sum: h.HeadSum, File: stampAt(u.path)}
 	if h.Checked != nil && ageOf(h.Checked.FromDisk) < diskEvery {
 		c.FromDisk = h.Checked.FromDisk
 		return c, nil
@@ -102,7 +101,7 @@ func dropCache(f *os.File) error {
 
 // checkIfDue reads the whole file if there is a new proof, or if the last check is old or no longer counts.
 // Only an intact file can diverge.
-func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
+func (u *update) checkIfDue(ctx context.Context, m *object.Manifest) error {
 	h, p := u.Held, u.Held.Head.Proof
 	compare := p != nil && !h.Compared
 	if !compare && h.Checked.age() < checkEvery {
@@ -140,7 +139,7 @@ func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
 		u.setProven(p.Revision, p.Time)
 	}
 	err = dbfile.Read(u.path, func(f *dbfile.File) error {
-		return seam.CheckFile(ctx, f, h.Head.Snapshot, h.Head.Revision)
+		return timeline.CheckSuccession(ctx, f, h.Head.Snapshot, h.Head.Revision)
 	})
 	if err != nil {
 		h.Checked = nil // so a restore reads the whole file, and finds the same
@@ -151,7 +150,7 @@ func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
 }
 
 // checkFile returns dbfile.ErrDamaged unless the file has the checksums, up to the head. It reads all of it.
-func (h *held) checkFile(ctx context.Context, f *dbfile.File, m *manifest.Manifest) error {
+func (h *held) checkFile(ctx context.Context, f *dbfile.File, m *object.Manifest) error {
 	sum, err := sumAll(ctx, f, h.Head.Revision)
 	if err != nil {
 		return err
@@ -160,7 +159,7 @@ func (h *held) checkFile(ctx context.Context, f *dbfile.File, m *manifest.Manife
 }
 
 // checkTail is checkFile without the records that h.Checked covers.
-func (h *held) checkTail(ctx context.Context, f *dbfile.File, m *manifest.Manifest) error {
+func (h *held) checkTail(ctx context.Context, f *dbfile.File, m *object.Manifest) error {
 	sum, err := sumTail(ctx, f, h.Checked.Revision+1, h.Head.Revision)
 	if err != nil {
 		return err
@@ -169,7 +168,7 @@ func (h *held) checkTail(ctx context.Context, f *dbfile.File, m *manifest.Manife
 }
 
 // compareSums compares the sum of the records, and all that the file holds beside them.
-func (h *held) compareSums(f *dbfile.File, m *manifest.Manifest, sum uint64) error {
+func (h *held) compareSums(f *dbfile.File, m *object.Manifest, sum uint64) error {
 	rev, compact, err := f.Revisions()
 	if err != nil {
 		return err

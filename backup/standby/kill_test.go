@@ -13,11 +13,11 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/crash"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // killJob is an update whose process is killed when the database has reached a size.

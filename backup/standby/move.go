@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/platform"
 )
@@ -29,7 +28,7 @@ func (s *source) movableTo(dst *os.File) bool {
 func (s *source) endsBy(last object.Revision) bool { return last > 0 && s.held.Head.Revision <= last }
 
 // moveBetweenUpdates is moveOver while no update runs. It gives up if one takes long.
-func (s *source) moveBetweenUpdates(ctx context.Context, m *manifest.Manifest, dst *os.File,
+func (s *source) moveBetweenUpdates(ctx context.Context, m *object.Manifest, dst *os.File,
 	upTo object.Revision,
 ) (bool, error) {
 	if err := s.closeFile(); err != nil { // an update may need it to finish

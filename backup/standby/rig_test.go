@@ -12,18 +12,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/changestest"
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/standby"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 
@@ -36,7 +35,7 @@ type rig struct {
 	rec      *recordtest.Recorder
 	create   backup.CreateOptions
 	load     changestest.Workload
-	first    *manifest.Manifest
+	first    *object.Manifest
 	move     bool // makes wantEqual use standby.Move
 }
 
@@ -66,7 +65,7 @@ func newRigOn(t *testing.T, version string) *rig {
 		Repo: r.Repo, Host: "h", Cluster: cluster,
 		Spool: snapshot.SpoolOptions{Dir: t.TempDir(), Recipients: to},
 	}
-	r.rec = must(recordtest.Start(record.Options{
+	r.rec = must(recordtest.Start(recorder.Options{
 		Repo: r.Repo, Cluster: cluster, Recipients: to, SpoolDir: filepath.Join(t.TempDir(), "spool"),
 	}))
 	t.Cleanup(func() { r.rec.Stop() })
@@ -79,7 +78,7 @@ func newRigOn(t *testing.T, version string) *rig {
 	return r
 }
 
-func (r *rig) snapshot() *manifest.Manifest { return must(backup.Create(r.t.Context(), r.create)) }
+func (r *rig) snapshot() *object.Manifest { return must(backup.Create(r.t.Context(), r.create)) }
 
 func (r *rig) await(rev object.Revision) object.Revision {
 	r.t.Helper()

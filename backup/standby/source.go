@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/wait"
@@ -31,7 +30,7 @@ type source struct {
 
 // transfer puts the database of a snapshot's standby in the place of the empty file dst: by reflink, else
 // by rename if it ends at moveUpTo or earlier, else as a copy. Of the Use, it sets only how.
-func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File, moveUpTo object.Revision,
+func transfer(ctx context.Context, dir string, m *object.Manifest, dst *os.File, moveUpTo object.Revision,
 	p point.Progress,
 ) (_ *held, use Use, err error) {
 	var s source
@@ -61,7 +60,7 @@ func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.Fil
 }
 
 // openFile takes bbolt's lock for readers, which keeps updates from writing until the file is closed.
-func (s *source) openFile(ctx context.Context, m *manifest.Manifest) (err error) {
+func (s *source) openFile(ctx context.Context, m *object.Manifest) (err error) {
 	if s.file, err = rootdir.Open(s.dir.Join(dbName)); err != nil {
 		return err
 	}
@@ -99,7 +98,7 @@ const stateWait = 500 * time.Millisecond
 
 // awaitState returns the description of a snapshot's database. An update replaces it just after it has
 // unlocked the file, and with the earlier one the whole file would have to be checked.
-func awaitState(d *rootdir.Dir, m *manifest.Manifest, db fs.FileInfo) (*held, error) {
+func awaitState(d *rootdir.Dir, m *object.Manifest, db fs.FileInfo) (*held, error) {
 	stamp := stampOf(db)
 	wait := min(stateWait, time.Until(time.Unix(0, stamp.Changed).Add(stateWait)))
 	for limit := time.Now().Add(wait); ; time.Sleep(lockPoll) {
@@ -132,10 +131,10 @@ func awaitUpdate(ctx context.Context, f *os.File) error {
 
 // copyFile copies size bytes, if the disk has space for them.
 func copyFile(ctx context.Context, dst, src *os.File, size int64, p point.Progress) error {
-	if err := scratch.CheckSpace(dst, "the disk of the copy", size); err != nil {
+	if err := rebuild.CheckSpace(dst, "the disk of the copy", size); err != nil {
 		return err
 	}
-	if err := scratch.Copy(ctx, dst, src, size, p.Stage("fetch", size)); err != nil {
+	if err := rebuild.CopyFile(ctx, dst, src, size, p.Stage("fetch", size)); err != nil {
 		return fmt.Errorf("copy %s: %w", dbName, err)
 	}
 	return nil

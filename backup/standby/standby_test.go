@@ -14,17 +14,17 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -138,16 +138,16 @@ func (r *rig) wantRefused(why string) {
 }
 
 // addSegment stores a segment with one new key and other records.
-func (r *rig) addSegment(rev object.Revision, others ...changes.Record) object.Segment {
+func (r *rig) addSegment(rev object.Revision, others ...changelog.Record) object.Segment {
 	var obj bytes.Buffer
-	w := must(changes.NewSealWriter(&obj, r.create.Spool.Recipients))
-	seg := must(changes.OpenSegment(r.t.Context(), r.Repo, must(r.Repo.Catalog(r.t.Context())).Segments[0],
+	w := must(changelog.NewSealWriter(&obj, r.create.Spool.Recipients))
+	seg := must(changelog.OpenSegment(r.t.Context(), r.Repo, must(r.Repo.Catalog(r.t.Context())).Segments[0],
 		r.Identities))
 	defer seg.Close()
 	h := seg.Header()
 	h.First, h.Last, h.Events = rev, rev, 1
-	enc := must(changes.NewEncoder(w, h))
-	err := enc.Add(&changes.Record{Kind: changes.KindEvent, Event: revision.Record{
+	enc := must(changelog.NewEncoder(w, h))
+	err := enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: revision.Record{
 		Revision: rev, Value: changestest.Marshal(revision.KeyValue{
 			Key: fmt.Append(nil, "added", rev), CreateRevision: int64(rev), ModRevision: int64(rev), Version: 1,
 		}),
@@ -174,10 +174,10 @@ func TestUnusualLogs(t *testing.T) {
 	r := newRig(t)
 	head := r.write(20)
 	r.rec.Stop()
-	leases := func(at object.Revision, complete bool, id int64) changes.Record {
-		return changes.Record{Kind: changes.KindLeases, Leases: changes.Leases{
+	leases := func(at object.Revision, complete bool, id int64) changelog.Record {
+		return changelog.Record{Kind: changelog.KindLeases, Leases: changelog.Leases{
 			Revision: at, Time: time.Now(), Complete: complete,
-			Leases: []changes.Lease{{ID: id, Granted: 77}},
+			Leases: []changelog.Lease{{ID: id, Granted: 77}},
 		}}
 	}
 	r.addSegment(head+1, leases(head+2, true, 1), leases(head+1, false, 2))
@@ -198,7 +198,7 @@ func TestUnusualLogs(t *testing.T) {
 		t.Errorf("after the update: %+v", use)
 	}
 
-	r.addSegment(head+3, changes.Record{Kind: changes.KindProof, Proof: changes.Proof{
+	r.addSegment(head+3, changelog.Record{Kind: changelog.KindProof, Proof: changelog.Proof{
 		Revision: head + 3, Hash: 0xbadc0ffe, MemberID: 0xabc, Time: time.Now(),
 	}})
 	r.update()

@@ -9,17 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore"
-	"etcd-steward/restore/readback"
 )
 
 // startAndVerify restores without reading the older records, starts etcd, and does what the result advises.
-func (r *rig) startAndVerify() (readback.Result, error) {
+func (r *rig) startAndVerify() (restore.ReadbackResult, error) {
 	t, ctx := r.t, r.t.Context()
 	res := must(must(restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Identities: r.Identities, Standby: r.Dir, Name: "m", Single: true,
@@ -30,10 +29,10 @@ func (r *rig) startAndVerify() (readback.Result, error) {
 	}
 	access := probe.Access{Endpoints: lab.StartEtcdOn(t, "", res.DataDir).Endpoints(), Timeout: time.Minute}
 	v := must(probe.Look(ctx, access, probe.Options{}))
-	return readback.Run(ctx, readback.Options{
+	return restore.ReadBack(ctx, restore.ReadbackOptions{
 		Repo: r.Repo, Identities: r.Identities, Scratch: t.TempDir(), StandbyCache: r.Dir, Access: access,
 		View: v, Members: v.Agreed().Members, Located: func(point.Resolved) {},
-		Origin: must(readback.FindOrigin(ctx, r.Repo, res.ClusterID)), Note: func(n string) { t.Log(n) },
+		Origin: must(restore.FindOrigin(ctx, r.Repo, res.ClusterID)), Note: func(n string) { t.Log(n) },
 	})
 }
 
@@ -58,7 +57,7 @@ func TestHashedAfterStart(t *testing.T) {
 	r.rot(good)
 	next := r.write(1) + 1
 	r.rec.Stop()
-	r.addSegment(next, changes.Record{Kind: changes.KindProof, Proof: changes.Proof{
+	r.addSegment(next, changelog.Record{Kind: changelog.KindProof, Proof: changelog.Proof{
 		Revision: next, Hash: 0xbadc0ffe, MemberID: 0xabc, Time: time.Now(),
 		CompactRevision: r.locate(point.Point{}).Snapshot.Database.CompactRevision,
 	}})

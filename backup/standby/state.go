@@ -22,7 +22,6 @@ import (
 	"unicode"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/rootdir"
 )
@@ -91,7 +90,7 @@ type held struct {
 }
 
 // isOf reports whether the file began as that snapshot. h can be nil.
-func (h *held) isOf(m *manifest.Manifest) bool {
+func (h *held) isOf(m *object.Manifest) bool {
 	return h != nil && h.Snapshot == m.ID && h.SHA256 == m.Database.SHA256
 }
 

@@ -14,10 +14,10 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/disklimit"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/internal/host/disk"
 )
 
 // statusOf reads a state.json with these fields.
@@ -81,12 +81,12 @@ func TestDiskLimit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for _, step := range []string{"fetch", "append"} {
-		must(r.cli.Put(t.Context(), step, step+strings.Repeat("x", 4*disklimit.Step)))
+		must(r.cli.Put(t.Context(), step, step+strings.Repeat("x", 4*disk.WriteLimitStep)))
 		head := r.write(1)
 		if step == "fetch" {
 			r.snapshot()
 		}
-		ctx, cancel := context.WithCancel(disklimit.With(t.Context(), disklimit.New(1)))
+		ctx, cancel := context.WithCancel(disk.WithWriteLimit(t.Context(), disk.NewWriteLimit(1)))
 		done := make(chan error, 1)
 		go func() {
 			_, err := standby.Update(ctx, r.Options)

@@ -15,7 +15,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/uptime"
+	"etcd-steward/internal/platform"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )
@@ -131,8 +131,8 @@ func TestOlderPagesNotRead(t *testing.T) {
 		t.Error("the update has read an older page")
 	}
 
-	now := uptime.Now()
-	for why, at := range map[string]uptime.Moment{
+	now := platform.CurrentMoment()
+	for why, at := range map[string]platform.Moment{
 		"an old check":          {Boot: now.Boot, Up: now.Up - 10*time.Minute},
 		"a check in the future": {Boot: now.Boot, Up: now.Up + time.Hour},
 		"an overflow":           {Boot: now.Boot, Up: -1 << 63},

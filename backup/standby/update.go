@@ -14,14 +14,14 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
@@ -170,7 +170,7 @@ func (u *update) replaceDatabase(ctx context.Context, l *point.Located) error {
 		return err
 	}
 	_, growth := l.Growth()
-	if err := scratch.CheckSpace(u.dir.File(), u.Dir, download+m.ContentSize()+growth); err != nil {
+	if err := rebuild.CheckSpace(u.dir.File(), u.Dir, download+m.ContentSize()+growth); err != nil {
 		return fail.Hint(err, "free some space, or set standby.dir to another disk")
 	}
 	h, err := u.writeSnapshot(ctx, m)
@@ -189,7 +189,7 @@ func (u *update) replaceDatabase(ctx context.Context, l *point.Located) error {
 }
 
 // writeSnapshot fetches a snapshot, and compares its HashKV with the manifest.
-func (u *update) writeSnapshot(ctx context.Context, m *manifest.Manifest) (*held, error) {
+func (u *update) writeSnapshot(ctx context.Context, m *object.Manifest) (*held, error) {
 	f, err := os.OpenFile(u.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
@@ -290,7 +290,7 @@ func (u *update) setProven(rev revision.Revision, at time.Time) {
 	}
 }
 
-func sameProof(a, b *changes.Proof) bool {
+func sameProof(a, b *changelog.Proof) bool {
 	return a != nil && b != nil && a.Revision == b.Revision && a.CompactRevision == b.CompactRevision &&
 		a.Hash == b.Hash
 }

@@ -10,7 +10,6 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/term"
 )
@@ -59,7 +58,7 @@ func (u Use) String() string {
 }
 
 // usableFor returns why the standby cannot stand in for a snapshot.
-func (s state) usableFor(m *manifest.Manifest) error {
+func (s state) usableFor(m *object.Manifest) error {
 	switch {
 	case s.Status.Divergence != nil:
 		return fmt.Errorf("it has diverged: %s", s.Status.Divergence)
@@ -70,7 +69,7 @@ func (s state) usableFor(m *manifest.Manifest) error {
 }
 
 // Check returns why the standby in dir cannot stand in for a snapshot, without reading its database.
-func Check(dir string, m *manifest.Manifest) error {
+func Check(dir string, m *object.Manifest) error {
 	d, _, err := openDir(dir)
 	if err != nil {
 		return err
@@ -178,7 +177,7 @@ func (h *held) finishCopy(ctx context.Context, l *point.Located, o point.Materia
 
 // Snapshot writes the content of a snapshot from the standby in dir to the empty file f. After an error, f
 // has any content.
-func Snapshot(ctx context.Context, dir string, m *manifest.Manifest, f *os.File, p point.Progress) error {
+func Snapshot(ctx context.Context, dir string, m *object.Manifest, f *os.File, p point.Progress) error {
 	h, _, err := transfer(ctx, dir, m, f, 0, p)
 	if err != nil {
 		return err

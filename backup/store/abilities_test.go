@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/ability"
 )
 
 // ownStore is a caller's store that hides the one inside.
@@ -23,15 +22,15 @@ func TestAbilities(t *testing.T) {
 	dir := open(t, store.Config{URL: t.TempDir()})
 	for name, c := range map[string]struct {
 		st   store.Store
-		want ability.Set
+		want store.Abilities
 		isS3 bool
 	}{
-		"bucket":    {bucket, ability.OfURL("S3://b"), true},
-		"wrapped":   {wrapper{wrapper{bucket}}, ability.OfURL("s3://b"), true},
-		"own":       {wrapper{ownStore{bucket}}, ability.Set{}, false},
-		"directory": {wrapper{dir}, ability.Set{Mounted: true}, false},
+		"bucket":    {bucket, store.AbilitiesOfURL("S3://b"), true},
+		"wrapped":   {wrapper{wrapper{bucket}}, store.AbilitiesOfURL("s3://b"), true},
+		"own":       {wrapper{ownStore{bucket}}, store.Abilities{}, false},
+		"directory": {wrapper{dir}, store.Abilities{Mounted: true}, false},
 	} {
-		if got := ability.Of(c.st); got != c.want || (got.Settings == ability.S3) != c.isS3 {
+		if got := store.AbilitiesOf(c.st); got != c.want || (got.Settings == store.S3Block) != c.isS3 {
 			t.Errorf("%s: got %+v, want %+v; of S3: %v", name, got, c.want, c.isS3)
 		}
 	}

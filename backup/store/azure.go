@@ -11,8 +11,6 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
-
-	"etcd-steward/internal/backup/ability"
 )
 
 // azureStore is a prefix in a container of Azure Blob Storage.
@@ -45,7 +43,7 @@ func openAzure(at location, cfg Config) (Store, error) {
 	if err != nil {
 		return refuse(Invalid, err)
 	}
-	login := &azureLogin{settings: access.Settings, next: connections, secret: valueOf(access.Secret)}
+	login := &azureLogin{settings: access.AzureSettings, next: connections, secret: valueOf(access.Secret)}
 	client, err := login.newClient(access.ServiceURL()+"/"+at.bucket, opts)
 	if err != nil {
 		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: login.hint()}
@@ -61,8 +59,8 @@ func (s *azureStore) String() string {
 	return strings.TrimSuffix("az://"+s.container+"/"+s.prefix, "/")
 }
 
-// Abilities is for [ability.Of].
-func (s *azureStore) Abilities() ability.Set { return ability.OfURL(s.String()) }
+// Abilities is for [AbilitiesOf].
+func (s *azureStore) Abilities() Abilities { return AbilitiesOfURL(s.String()) }
 
 // Parent returns the store of the prefix above this one.
 func (s *azureStore) Parent(context.Context) (Store, error) {

@@ -13,8 +13,6 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
-
-	"etcd-steward/internal/backup/azure"
 )
 
 // azureSkewMax is how far the date of a request with an account key may be from Azure's clock.
@@ -126,7 +124,7 @@ func (l *azureLogin) examineRefusal(refusal *azcore.ResponseError) failure {
 
 // lapse says why a SAS token is not valid at the store's time; "" if its dates are no cause.
 func lapse(token string, now time.Time) string {
-	switch start, end := azure.Validity(token); {
+	switch start, end := SASValidity(token); {
 	case !end.IsZero() && !now.Before(end):
 		return "the SAS token expired at " + end.Format(time.RFC3339)
 	case now.Before(start):

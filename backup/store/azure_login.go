@@ -15,7 +15,6 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
-	"etcd-steward/internal/backup/azure"
 	"etcd-steward/internal/input"
 )
 
@@ -28,7 +27,7 @@ const (
 
 // azureLogin authorizes requests in the one way that is configured, and follows the file of the secret.
 type azureLogin struct {
-	settings azure.Settings
+	settings AzureSettings
 	next     http.RoundTripper
 	key      *container.SharedKeyCredential // nil without an account key
 
@@ -69,7 +68,7 @@ func azureClientOptions(transport http.RoundTripper, timeout time.Duration) azco
 }
 
 // newIdentity sends nothing yet. The SDK's chain of credentials is never used, since it tries every source.
-func newIdentity(s azure.Settings, opts S3Options) (azcore.TokenCredential, error) {
+func newIdentity(s AzureSettings, opts S3Options) (azcore.TokenCredential, error) {
 	direct := &http.Transport{
 		DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, DisableKeepAlives: true,
 	}
@@ -78,7 +77,7 @@ func newIdentity(s azure.Settings, opts S3Options) (azcore.TokenCredential, erro
 		transport = opts.Transport(direct)
 	}
 	client := azureClientOptions(transport, tokenTimeout)
-	if s.Identity == azure.Workload {
+	if s.Identity == AzureWorkloadIdentity {
 		direct.Proxy = http.ProxyFromEnvironment // never for the metadata service, which is the machine's own
 		return azidentity.NewWorkloadIdentityCredential(&azidentity.WorkloadIdentityCredentialOptions{
 			ClientOptions: client, ClientID: s.ClientID, DisableInstanceDiscovery: true,
@@ -162,9 +161,9 @@ func (l *azureLogin) renew(_ context.Context, f failure) bool {
 // hint is the next step after the login has failed.
 func (l *azureLogin) hint() string {
 	switch l.settings.Identity {
-	case azure.Workload:
+	case AzureWorkloadIdentity:
 		return hintAzureWorkload.text()
-	case azure.Managed:
+	case AzureManagedIdentity:
 		return hintAzureManaged.text()
 	}
 	return hintAzureLogin.text()

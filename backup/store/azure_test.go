@@ -14,8 +14,7 @@ import (
 	"testing"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
-	"etcd-steward/backup/store/storetest"
+	"etcd-steward/integration/storetest"
 )
 
 // inBlocks is a size that needs two blocks.
@@ -31,19 +30,19 @@ func TestAzure(t *testing.T) {
 func TestAzureLostAnswer(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{10, inBlocks} {
-		tr, server := faults.New(faults.Options{}), newMockAzure()
+		tr, server := storetest.NewTransport(storetest.TransportOptions{}), newMockAzure()
 		cfg := azureAt(t, server, mockKey)
 		cfg.S3.Transport = tr.Wrap
 		s, data, opts := open(t, cfg), bytes.Repeat([]byte("x"), size), store.PutOptions{IfAbsent: true}
 		for version := 1; version <= 2; version++ {
-			tr.Next(faults.LostAnswer, func(r *http.Request) bool { return r.URL.Query().Get("comp") != "block" })
+			tr.Next(storetest.LostAnswer, func(r *http.Request) bool { return r.URL.Query().Get("comp") != "block" })
 			info, err := s.Put(t.Context(), "a", store.Source{Reader: stream(bytes.NewReader(data)), Size: -1}, opts)
 			if err != nil || tr.Planned() != 0 || server.versions != version {
 				t.Fatalf("%d bytes, %+v: %v, after %d writes", size, opts, err, server.versions)
 			}
 			opts = store.PutOptions{IfMatch: info.ETag}
 		}
-		tr.Next(faults.LostAnswer, func(*http.Request) bool { return true })
+		tr.Next(storetest.LostAnswer, func(*http.Request) bool { return true })
 		_, err := s.Put(t.Context(), "a", src(data), store.PutOptions{IfAbsent: true})
 		wantKind(t, err, store.Exists) // although the content is the same
 	}
@@ -169,14 +168,14 @@ func TestAzureListing(t *testing.T) {
 // TestAzureReads checks that a read continues after a broken connection, and has the store's time.
 func TestAzureReads(t *testing.T) {
 	t.Parallel()
-	tr, cfg := faults.New(faults.Options{}), azureAt(t, newMockAzure(), mockKey)
+	tr, cfg := storetest.NewTransport(storetest.TransportOptions{}), azureAt(t, newMockAzure(), mockKey)
 	cfg.S3.Transport = tr.Wrap
 	s, data := open(t, cfg), bytes.Repeat([]byte("0123456789"), 1000)
 	info, err := s.Put(t.Context(), "a", src(data), store.PutOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr.Next(faults.CutBody, func(*http.Request) bool { return true })
+	tr.Next(storetest.CutBody, func(*http.Request) bool { return true })
 	got, err := store.GetDated(t.Context(), s, "a")
 	if err != nil || got == nil || got.ETag != info.ETag || got.Now.IsZero() || got.Modified.IsZero() {
 		t.Fatalf("got %+v, %v", got, err)

@@ -9,9 +9,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 func onAzurite(t *testing.T, server *lab.Azurite, token string) store.Config {
@@ -33,9 +32,9 @@ func TestAzurite(t *testing.T) {
 	})
 	t.Run("token", func(t *testing.T) {
 		storetest.Run(t, func(t *testing.T) store.Store {
-			tr := faults.New(faults.Options{Seed: lab.Seed(t) | 1, Chance: map[faults.Fault]float64{
-				faults.LostAnswer: 0.05, faults.LateError500: 0.03, faults.Refused: 0.03, faults.Reset: 0.03,
-				faults.Error503: 0.03, faults.CutBody: 0.05,
+			tr := storetest.NewTransport(storetest.TransportOptions{Seed: lab.Seed(t) | 1, Chance: map[storetest.Fault]float64{
+				storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03, storetest.Reset: 0.03,
+				storetest.Error503: 0.03, storetest.CutBody: 0.05,
 			}})
 			cfg := onAzurite(t, server, server.Token(t, "rwdl", time.Now().Add(time.Hour)))
 			cfg.S3.Transport, cfg.S3.BackoffMax = tr.Wrap, 5*time.Millisecond

@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // open opens a store.
@@ -160,18 +159,18 @@ func TestS3Faulty(t *testing.T) {
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{})
 	storetest.Run(t, func(t *testing.T) store.Store {
-		tr := faults.New(faults.Options{
+		tr := storetest.NewTransport(storetest.TransportOptions{
 			Seed: lab.Seed(t) | 1,
-			Chance: map[faults.Fault]float64{
-				faults.LostAnswer: 0.05, faults.LateError500: 0.03, faults.Refused: 0.03, faults.Reset: 0.03,
-				faults.Error500: 0.03, faults.Error503: 0.03,
-				faults.Conflict: 0.05, faults.CutBody: 0.05, faults.Slow: 0.02,
+			Chance: map[storetest.Fault]float64{
+				storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03, storetest.Reset: 0.03,
+				storetest.Error500: 0.03, storetest.Error503: 0.03,
+				storetest.Conflict: 0.05, storetest.CutBody: 0.05, storetest.Slow: 0.02,
 			},
-			Spare: func(req *http.Request, f faults.Fault) bool {
+			Spare: func(req *http.Request, f storetest.Fault) bool {
 				// If the response to CreateMultipartUpload is lost, the ID of the upload is unknown. Only the
 				// bucket's lifecycle rule can remove it (docs/reference/security.md).
-				return begins(req) && (f == faults.LostAnswer || f == faults.LateError500 ||
-					f == faults.CutBody)
+				return begins(req) && (f == storetest.LostAnswer || f == storetest.LateError500 ||
+					f == storetest.CutBody)
 			},
 		})
 		t.Cleanup(func() { t.Logf("seed %d, injected %v", tr.Seed, tr.Counts()) })

@@ -14,7 +14,6 @@ import (
 	"sync"
 	"syscall"
 
-	"etcd-steward/backup/store/pace"
 	"etcd-steward/internal/atomicfile"
 )
 
@@ -33,15 +32,15 @@ const (
 // Such objects are never overwritten here.
 type fileStore struct {
 	root      string
-	up, down  *pace.Pace
+	up, down  *Pace
 	cleanOnce sync.Once
 	durable   sync.Map // relative directories whose names are on disk
 }
 
 var _ Store = (*fileStore)(nil)
 
-func openFile(root string, limits pace.Limits) (Store, error) {
-	s := &fileStore{root: filepath.Clean(root), up: pace.New(limits.Upload), down: pace.New(limits.Download)}
+func openFile(root string, limits RateLimits) (Store, error) {
+	s := &fileStore{root: filepath.Clean(root), up: NewPace(limits.Upload), down: NewPace(limits.Download)}
 	if err := s.checkRoot("open"); err != nil {
 		return nil, err
 	}

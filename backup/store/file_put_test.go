@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/store/pace"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/term"
 )
@@ -40,7 +39,7 @@ func TestPutReadsBack(t *testing.T) {
 		t.Skip(err)
 	}
 	defer func() { _ = os.RemoveAll(root) }()
-	s, err := openFile(root, pace.Limits{})
+	s, err := openFile(root, RateLimits{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // TestGarage runs the conformance suite on Garage, without naming its region.

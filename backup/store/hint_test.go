@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"testing"
 
-	"etcd-steward/backup/store/pace"
 	"etcd-steward/internal/atomicfile"
 )
 
@@ -87,7 +86,7 @@ func read(t *testing.T, name string) string {
 
 // TestLocalDiskFails checks the hints for I/O errors of the store's disk, and of the disk with the source.
 func TestLocalDiskFails(t *testing.T) {
-	s, err := openFile(t.TempDir(), pace.Limits{})
+	s, err := openFile(t.TempDir(), RateLimits{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +127,7 @@ func TestLocalDiskFails(t *testing.T) {
 
 func TestHintQuotesPath(t *testing.T) {
 	dir := t.TempDir() + "/my $(touch ran)"
-	_, err := openFile(dir, pace.Limits{})
+	_, err := openFile(dir, RateLimits{})
 	if got, want := HintFor(err), "mkdir -p -m 0700 '"+dir+"'"; !strings.HasSuffix(got, want) {
 		t.Errorf("%v: hint %q, want it to end with %q", err, got, want)
 	}

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/pace"
 	"etcd-steward/integration/lab"
 )
 
@@ -24,7 +23,7 @@ func TestLimits(t *testing.T) {
 	_, _ = rand.Read(data)
 	s3 := lab.StartS3(t, lab.S3Options{})
 	for _, cfg := range []store.Config{{URL: t.TempDir()}, below(t, s3, s3.StoreConfig())} {
-		cfg.Limits = pace.Limits{Upload: perSecond, Download: perSecond}
+		cfg.Limits = store.RateLimits{Upload: perSecond, Download: perSecond}
 		st := open(t, cfg)
 		limited := func(what string, transfer func(key string) error) {
 			var all errgroup.Group

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // TestMinIO runs the conformance suite on MinIO, with the credentials of a session.

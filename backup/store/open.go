@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"time"
-
-	"etcd-steward/backup/store/pace"
-	"etcd-steward/internal/backup/azure"
 )
 
 // Config has the location of a store, and access to it.
@@ -18,8 +15,8 @@ type Config struct {
 	// configuration can give access to az://container/prefix.
 	URL    string
 	S3     S3Options
-	Azure  azure.Options // for az:// URLs
-	Limits pace.Limits
+	Azure  AzureOptions // for az:// URLs
+	Limits RateLimits
 }
 
 // S3Options are for s3:// URLs; the zero value is AWS with the SDK's own credential chain (environment,

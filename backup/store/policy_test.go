@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // policyBlock matches the policies in docs/reference/security.md.
@@ -279,13 +279,13 @@ func TestPolicyBackup(t *testing.T) {
 func TestPolicyBackupLostAnswer(t *testing.T) {
 	t.Parallel()
 	s3 := roles(t)
-	tr := faults.New(faults.Options{Seed: 1})
+	tr := storetest.NewTransport(storetest.TransportOptions{Seed: 1})
 	s := as(t, s3, "backup", func(c *store.Config) { c.S3.Transport, c.S3.PartSize = tr.Wrap, 5<<20 })
 	data := bytes.Repeat([]byte("d"), 6<<20)
 	for key, source := range map[string]store.Source{
 		looseKey: src(data), looseKey + "2": {Reader: bytes.NewReader(data), Size: store.Unknown},
 	} {
-		tr.Next(faults.LostAnswer, func(r *http.Request) bool {
+		tr.Next(storetest.LostAnswer, func(r *http.Request) bool {
 			return r.Method == "PUT" && r.URL.RawQuery == "x-id=PutObject" || r.Method == "POST" &&
 				r.URL.Query().Has("uploadId")
 		})
@@ -307,9 +307,9 @@ func TestPolicyBackupLostOverwrite(t *testing.T) {
 	t.Parallel()
 	s3 := roles(t)
 	fillAsRoot(t, s3)
-	tr := faults.New(faults.Options{
-		Seed: 1, Chance: map[faults.Fault]float64{faults.Reset: 1},
-		Spare: func(r *http.Request, _ faults.Fault) bool {
+	tr := storetest.NewTransport(storetest.TransportOptions{
+		Seed: 1, Chance: map[storetest.Fault]float64{storetest.Reset: 1},
+		Spare: func(r *http.Request, _ storetest.Fault) bool {
 			return r.Method != http.MethodPut
 		},
 	})

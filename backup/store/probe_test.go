@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 const probeKey = "coordination/probe"
@@ -33,7 +33,7 @@ func TestProbe(t *testing.T) {
 			t.Errorf("S3: got %q, want %q", got, want)
 		}
 	}
-	if got := probe(t, faults.Wrap(s, faults.Hooks{})); got != want {
+	if got := probe(t, storetest.WithHooks(s, storetest.Hooks{})); got != want {
 		t.Errorf("wrapped store: got %q, want %q", got, want)
 	}
 	if left := s3.Uploads(); len(left) > 0 {
@@ -57,7 +57,7 @@ func TestProbe(t *testing.T) {
 // TestProbeIgnoredConditions checks that a probe detects a server that ignores conditions.
 func TestProbeIgnoredConditions(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
-	tr := faults.New(faults.Options{IgnoreConditions: true, AccessKeyID: s3.Access, Secret: s3.Secret})
+	tr := storetest.NewTransport(storetest.TransportOptions{IgnoreConditions: true, AccessKeyID: s3.Access, Secret: s3.Secret})
 	cfg := below(t, s3, s3.StoreConfig())
 	cfg.S3.Transport = tr.Wrap
 	s := open(t, cfg)
@@ -103,8 +103,8 @@ func TestProbeFaulty(t *testing.T) {
 	want := "exclusive create yes (also multipart), compare-and-swap yes, SHA-256 yes, versioning off, " +
 		"object lock off"
 	for seed := range uint64(10) {
-		tr := faults.New(faults.Options{Seed: seed + 1, Chance: map[faults.Fault]float64{
-			faults.LostAnswer: 0.1, faults.LateError500: 0.1, faults.Error503: 0.1, faults.Conflict: 0.1,
+		tr := storetest.NewTransport(storetest.TransportOptions{Seed: seed + 1, Chance: map[storetest.Fault]float64{
+			storetest.LostAnswer: 0.1, storetest.LateError500: 0.1, storetest.Error503: 0.1, storetest.Conflict: 0.1,
 		}})
 		cfg := below(t, s3, s3.StoreConfig())
 		cfg.S3.Transport, cfg.S3.BackoffMax = tr.Wrap, 5*time.Millisecond

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/provider"
+	"etcd-steward/integration/storetest"
 )
 
 // TestProviders runs the conformance suite behind each profile.

@@ -16,9 +16,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
 	"github.com/aws/smithy-go/middleware"
-
-	"etcd-steward/backup/store/internal/awsfiles"
-	"etcd-steward/backup/store/pace"
 )
 
 // s3Store is a prefix in a bucket.
@@ -28,7 +25,7 @@ type s3Store struct {
 	bucket string
 	prefix string // without slashes at its ends, may be empty
 	opts   S3Options
-	limits pace.Limits
+	limits RateLimits
 	keys   *fileKeys
 	region region
 
@@ -37,7 +34,7 @@ type s3Store struct {
 
 var _ Store = (*s3Store)(nil)
 
-func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits pace.Limits) (Store, error) {
+func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits RateLimits) (Store, error) {
 	invalid := func(err error) error {
 		return &Error{Op: "open", Kind: Invalid, Err: fmt.Errorf("s3 options: %w", err)}
 	}
@@ -49,7 +46,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	if err != nil {
 		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hintCAFile.text()}
 	}
-	keys := &fileKeys{opts: opts, shared: awsfiles.Digest()}
+	keys := &fileKeys{opts: opts, shared: awsFilesDigest()}
 	cfg, err := loadAWSConfig(ctx, opts)
 	if err != nil {
 		return nil, err
@@ -72,7 +69,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 
 // loadAWSConfig reads AWS's variables and shared files.
 func loadAWSConfig(ctx context.Context, opts S3Options) (aws.Config, error) {
-	if err := awsfiles.Check(); err != nil {
+	if err := checkAWSFiles(); err != nil {
 		return aws.Config{}, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hintAWSSettings.text()}
 	}
 	load := []func(*config.LoadOptions) error{

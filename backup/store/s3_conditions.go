@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-
-	"etcd-steward/internal/backup/ability"
 )
 
 // dialect is what successful writes have shown about a store's conditions. A refusal alone proves nothing:
@@ -160,7 +158,7 @@ func (p *put) checkCondition(ctx context.Context) error {
 // CheckAbsent returns Exists if a bucket has an object, for an exclusive create that often meets one: some
 // servers ignore IfAbsent. Other failures are left to the Put.
 func CheckAbsent(ctx context.Context, st Store, key string) error {
-	if !ability.Of(st).MayIgnoreConditions || ctx.Value(probingKey{}) != nil {
+	if !AbilitiesOf(st).MayIgnoreConditions || ctx.Value(probingKey{}) != nil {
 		return nil
 	}
 	if _, err := st.Head(ctx, key); err == nil {

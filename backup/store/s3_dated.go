@@ -4,8 +4,6 @@ import (
 	"context"
 	"io"
 	"time"
-
-	"etcd-steward/internal/backup/ability"
 )
 
 // Dated is an object's content, with what the same answer says about it.
@@ -18,7 +16,7 @@ type Dated struct {
 
 // GetDated does a Get and a Head in one request. It returns nil if the store cannot.
 func GetDated(ctx context.Context, st Store, key string) (*Dated, error) {
-	if !ability.Of(st).Dated {
+	if !AbilitiesOf(st).Dated {
 		return nil, nil
 	}
 	body, err := st.Get(ctx, key, 0, -1)

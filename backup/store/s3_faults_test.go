@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // method matches requests by their method and a part of their URL.
@@ -28,9 +28,9 @@ func src(data []byte) store.Source {
 }
 
 // faulty opens a store with a transport that injects planned faults.
-func faulty(t *testing.T, s3 *lab.S3, change ...func(*store.Config)) (store.Store, *faults.Transport) {
+func faulty(t *testing.T, s3 *lab.S3, change ...func(*store.Config)) (store.Store, *storetest.Transport) {
 	t.Helper()
-	tr := faults.New(faults.Options{Seed: 1, AccessKeyID: s3.Access, Secret: s3.Secret})
+	tr := storetest.NewTransport(storetest.TransportOptions{Seed: 1, AccessKeyID: s3.Access, Secret: s3.Secret})
 	cfg := below(t, s3, s3.StoreConfig())
 	cfg.S3.Transport = tr.Wrap
 	cfg.S3.BackoffMax = time.Millisecond
@@ -80,7 +80,7 @@ func TestLostAnswers(t *testing.T) {
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{})
 	small, large := bytes.Repeat([]byte("s"), 1000), bytes.Repeat([]byte("l"), 6<<20)
-	for _, fault := range []faults.Fault{faults.LostAnswer, faults.LateError500} {
+	for _, fault := range []storetest.Fault{storetest.LostAnswer, storetest.LateError500} {
 		t.Run(strings.ReplaceAll(string(fault), " ", "-"), func(t *testing.T) {
 			s, tr := faulty(t, s3, func(c *store.Config) { c.S3.PartSize, c.S3.SinglePutMax = 5<<20, 1<<20 })
 			tr.Next(fault, method("PUT", "/a"))
@@ -142,8 +142,8 @@ func TestSwapLostThenReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, tr := faulty(t, s3)
-	tr.Next(faults.LostAnswer, func(r *http.Request) bool { return r.Method == "PUT" })
-	tr.Next(faults.Slow, func(r *http.Request) bool {
+	tr.Next(storetest.LostAnswer, func(r *http.Request) bool { return r.Method == "PUT" })
+	tr.Next(storetest.Slow, func(r *http.Request) bool {
 		if r.Method != "HEAD" {
 			return false
 		}
@@ -166,9 +166,9 @@ func TestRefusedEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr := faults.New(faults.Options{
-		Seed: 1, Chance: map[faults.Fault]float64{faults.Reset: 1},
-		Spare: func(r *http.Request, _ faults.Fault) bool {
+	tr := storetest.NewTransport(storetest.TransportOptions{
+		Seed: 1, Chance: map[storetest.Fault]float64{storetest.Reset: 1},
+		Spare: func(r *http.Request, _ storetest.Fault) bool {
 			return r.Method != http.MethodPut
 		},
 	})
@@ -179,7 +179,7 @@ func TestRefusedEarly(t *testing.T) {
 	wantKind(t, err, store.Exists, "connection reset")
 	_, err = s.Put(t.Context(), "a", src([]byte("mine")), store.PutOptions{IfMatch: `"another"`})
 	wantKind(t, err, store.Changed, "connection reset")
-	if n := tr.Counts()[faults.Reset]; n != 2 {
+	if n := tr.Counts()[storetest.Reset]; n != 2 {
 		t.Errorf("got %d requests with a body, want 2", n)
 	}
 	// A Put that can still succeed is repeated.
@@ -194,28 +194,28 @@ func TestRefusedEarly(t *testing.T) {
 func TestGivesUp(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
 	for _, c := range []struct {
-		fault faults.Fault
+		fault storetest.Fault
 		kind  store.Kind
 		text  string
 	}{
-		{faults.Error500, store.Unavailable, "InternalError"},
-		{faults.Error503, store.Unavailable, "SlowDown"},
-		{faults.Conflict, store.Unavailable, "ConditionalRequestConflict"},
-		{faults.Refused, store.Unreachable, "connection refused"},
-		{faults.ClockSkew, store.ClockSkew, "RequestTimeTooSkewed"},
+		{storetest.Error500, store.Unavailable, "InternalError"},
+		{storetest.Error503, store.Unavailable, "SlowDown"},
+		{storetest.Conflict, store.Unavailable, "ConditionalRequestConflict"},
+		{storetest.Refused, store.Unreachable, "connection refused"},
+		{storetest.ClockSkew, store.ClockSkew, "RequestTimeTooSkewed"},
 	} {
 		t.Run(strings.ReplaceAll(string(c.fault), " ", "-"), func(t *testing.T) {
-			tr := faults.New(faults.Options{Seed: 1, Chance: map[faults.Fault]float64{c.fault: 1}})
+			tr := storetest.NewTransport(storetest.TransportOptions{Seed: 1, Chance: map[storetest.Fault]float64{c.fault: 1}})
 			cfg := below(t, s3, s3.StoreConfig())
 			cfg.S3.Transport, cfg.S3.BackoffMax, cfg.S3.Attempts = tr.Wrap, time.Millisecond, 4
 			s := open(t, cfg)
 			_, err := s.Put(t.Context(), "a", src([]byte("x")), store.PutOptions{IfAbsent: true})
 			attempts := "after 4 attempts"
-			if c.fault == faults.ClockSkew {
+			if c.fault == storetest.ClockSkew {
 				attempts = "after 2 attempts"
 			}
 			wantKind(t, err, c.kind, c.text, attempts, "put a: ")
-			if c.fault != faults.Conflict {
+			if c.fault != storetest.Conflict {
 				for _, err := range s.List(t.Context(), "", "") {
 					wantKind(t, err, c.kind, c.text, "list")
 				}
@@ -239,16 +239,16 @@ func TestRefusedAfterAnswers(t *testing.T) {
 			return err
 		},
 	} {
-		tr.Next(faults.Error503, nil)
+		tr.Next(storetest.Error503, nil)
 		for range 8 {
-			tr.Next(faults.Refused, nil)
+			tr.Next(storetest.Refused, nil)
 		}
 		if err := op(); err != nil {
 			t.Error(err)
 		}
 	}
 	for range 6 {
-		tr.Next(faults.Refused, nil)
+		tr.Next(storetest.Refused, nil)
 	}
 	wantKind(t, s.Delete(t.Context(), "a"), store.Unreachable, "after 6 attempts")
 }
@@ -256,11 +256,11 @@ func TestRefusedAfterAnswers(t *testing.T) {
 func TestConflictIsRetried(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
 	s, tr := faulty(t, s3, func(c *store.Config) { c.S3.PartSize, c.S3.SinglePutMax = 5<<20, 1<<20 })
-	tr.Next(faults.Conflict, method("PUT", "/a"))
+	tr.Next(storetest.Conflict, method("PUT", "/a"))
 	if _, err := s.Put(t.Context(), "a", src([]byte("x")), store.PutOptions{IfAbsent: true}); err != nil {
 		t.Errorf("Put: %v", err)
 	}
-	tr.Next(faults.Conflict, method("POST", "uploadId="))
+	tr.Next(storetest.Conflict, method("POST", "uploadId="))
 	if _, err := s.Put(t.Context(), "b", src(make([]byte, 6<<20)),
 		store.PutOptions{IfAbsent: true}); err != nil {
 		t.Errorf("Put in parts: %v", err)
@@ -277,11 +277,11 @@ func TestCutReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 5 {
-		tr.Next(faults.CutBody, method("GET", ""))
+		tr.Next(storetest.CutBody, method("GET", ""))
 	}
 	wantContent(t, s, "a", data)
 
-	tr.Next(faults.CutBody, method("GET", ""))
+	tr.Next(storetest.CutBody, method("GET", ""))
 	r, err := s.Get(t.Context(), "a", 0, -1)
 	if err != nil {
 		t.Fatal(err)
@@ -298,7 +298,7 @@ func TestCutReads(t *testing.T) {
 		t.Errorf("Close: %v", err)
 	}
 
-	always := faults.New(faults.Options{Seed: 7, Chance: map[faults.Fault]float64{faults.CutBody: 1}})
+	always := storetest.NewTransport(storetest.TransportOptions{Seed: 7, Chance: map[storetest.Fault]float64{storetest.CutBody: 1}})
 	cfg := below(t, s3, s3.StoreConfig())
 	cfg.S3.Transport, cfg.S3.BackoffMax, cfg.S3.Attempts = func(next http.RoundTripper) http.RoundTripper {
 		return always.Wrap(cutAtStart{next})
@@ -321,7 +321,7 @@ type cutAtStart struct{ next http.RoundTripper }
 func (c cutAtStart) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := c.next.RoundTrip(req)
 	if err == nil {
-		resp.Body = faults.Cut(resp.Body, 0, io.EOF)
+		resp.Body = storetest.CutAfter(resp.Body, 0, io.EOF)
 	}
 	return resp, err
 }
@@ -337,7 +337,7 @@ func TestQuiet(t *testing.T) {
 			1<<20, 2
 	})
 	for range 2 {
-		tr.Next(faults.Error500, method("POST", "uploadId="))
+		tr.Next(storetest.Error500, method("POST", "uploadId="))
 	}
 	_, err := s.Put(t.Context(), "a", src(make([]byte, 6<<20)), store.PutOptions{IfAbsent: true})
 	wantKind(t, err, store.Unavailable)

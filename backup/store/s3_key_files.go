@@ -12,7 +12,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
-	"etcd-steward/backup/store/internal/awsfiles"
 	"etcd-steward/internal/input"
 )
 
@@ -65,7 +64,7 @@ func (k *fileKeys) reread(ctx context.Context) bool {
 	defer k.mu.Unlock()
 	opts, shared, changed := k.opts, k.shared, false
 	if opts.AccessKeyID == "" {
-		shared = awsfiles.Digest()
+		shared = awsFilesDigest()
 		changed = shared != k.shared
 	} else {
 		changed = opts.readKeyFiles()

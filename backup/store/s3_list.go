@@ -12,8 +12,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-
-	"etcd-steward/internal/backup/paging"
 )
 
 // pageSize is the most that S3 returns at once.
@@ -44,7 +42,7 @@ func (s lister) objects(ctx context.Context, prefix, after string) iter.Seq2[Inf
 }
 
 func (s lister) list(ctx context.Context, prefix string, o *ordered) error {
-	if n := paging.Expected(ctx); n > 0 {
+	if n := ExpectedListed(ctx); n > 0 {
 		return s.pages(ctx, pageQuery{prefix: prefix, after: o.last, size: min(n, pageSize)}, o.give)
 	}
 	first, err := s.page(ctx, pageQuery{prefix: prefix, after: o.last})

@@ -10,22 +10,21 @@ import (
 	"net/http"
 	"time"
 
-	"etcd-steward/backup/store/pace"
 	"etcd-steward/internal/input"
 )
 
 const dialTimeout = 10 * time.Second
 
 // newTransport returns connections whose answers must be those of an S3 server.
-func newTransport(opts S3Options, limits pace.Limits) (http.RoundTripper, error) {
+func newTransport(opts S3Options, limits RateLimits) (http.RoundTripper, error) {
 	next, err := newConnections(opts, limits)
 	return &answers{next: next}, err
 }
 
 // newConnections returns the HTTP transport of one store: verified TLS 1.2 or newer, and HTTP/1.1 with one
 // connection for each concurrent request.
-func newConnections(opts S3Options, limits pace.Limits) (http.RoundTripper, error) {
-	up, down := pace.New(limits.Upload), pace.New(limits.Download)
+func newConnections(opts S3Options, limits RateLimits) (http.RoundTripper, error) {
+	up, down := NewPace(limits.Upload), NewPace(limits.Download)
 	dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}
 	t := &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
@@ -35,7 +34,7 @@ func newConnections(opts S3Options, limits pace.Limits) (http.RoundTripper, erro
 			if err != nil {
 				return nil, err
 			}
-			return pace.Conn(&stallConn{Conn: c, timeout: opts.StallTimeout}, up, down), nil
+			return PaceConn(&stallConn{Conn: c, timeout: opts.StallTimeout}, up, down), nil
 		},
 		TLSClientConfig:       &tls.Config{MinVersion: tls.VersionTLS12},
 		TLSHandshakeTimeout:   dialTimeout,

@@ -12,12 +12,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/middleware"
-
-	"etcd-steward/internal/backup/ability"
 )
 
 // ReadsOldest reports whether a store was opened with [S3Options.Oldest].
-func ReadsOldest(st Store) bool { return ability.Of(st).ReadsOldest }
+func ReadsOldest(st Store) bool { return AbilitiesOf(st).ReadsOldest }
 
 func (s *s3Store) readsOldest(key string) bool { return s.opts.Oldest != nil && s.opts.Oldest(key) }
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/storetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // TestSeaweedFS runs the conformance suite on SeaweedFS. Only `make soak` runs it, as the server takes

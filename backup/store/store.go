@@ -1,8 +1,3 @@
-// Package store keeps objects: S3, Azure Blob Storage and directories behind one small interface.
-//
-// All have the same semantics: an object appears whole or not at all, an exclusive create never replaces
-// anything, and acknowledged objects are durable. A List right after a Put may be incomplete, as some S3
-// servers are eventually consistent: nothing that must be right can depend on it.
 package store
 
 import (

@@ -1,6 +1,3 @@
-// Package trust decides whose signatures on a repository's objects count: it has keys, the host names that an
-// operator has pinned to them, and verdicts on signatures. It does no I/O: package keyfile reads and writes
-// keys, package sealed documents.
 package trust
 
 import (

@@ -10,13 +10,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
 )
 
 // checkBackup verifies as thoroughly as the options allow, and records the level in v. Its error is about the
@@ -29,14 +28,14 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	v.Bytes, v.Signed = m.Object.Size, m.Signed
 	if m.Object.Encrypted() && len(o.Identities) == 0 {
 		v.Note = "bytes only: without an identity it cannot be decrypted"
-		return scratch.CheckObject(ctx, o.Repo, m, o.Progress.Stage(stage, m.Object.Size))
+		return rebuild.CheckObject(ctx, o.Repo, m, o.Progress.Stage(stage, m.Object.Size))
 	}
 	content := m.ContentSize()
 	space := content
 	if o.Boot != nil {
 		space += 2*content + walSpace // the copy that etcdutl builds, and what etcd writes to it
 	}
-	s, err := scratch.New(o.Scratch, space)
+	s, err := rebuild.NewScratchDir(o.Scratch, space)
 	if err != nil {
 		return err
 	}
@@ -45,11 +44,11 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if o.Boot == nil { // which needs a directory
 		path = s.Unlink()
 	}
-	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage(stage, m.Object.Size),
+	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage(stage, m.Object.Size),
 		true); err != nil {
 		return err
 	}
-	v.Level = marks.LevelDatabase
+	v.Level = coord.LevelDatabase
 	if err := checkDatabase(ctx, m, path); err != nil {
 		return err
 	}
@@ -57,7 +56,7 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if err := matchKits(ctx, o.kits, m, path); err != nil || o.Boot == nil {
 		return err
 	}
-	v.Level = marks.LevelDeep
+	v.Level = coord.LevelDeep
 	if v.RestoreSeconds, err = o.Boot(ctx, path, m); err != nil {
 		err = fmt.Errorf("boot backup %s: %w", m.ID, err)
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EMFILE) &&
@@ -73,9 +72,9 @@ const walSpace = 128 << 20
 
 // checkDatabase compares a fetched snapshot with its manifest: etcd's trailer, bbolt's own check, and every
 // field that can be read from the bytes.
-func checkDatabase(ctx context.Context, m *manifest.Manifest, path string) error {
+func checkDatabase(ctx context.Context, m *object.Manifest, path string) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return scratch.CheckTrailer(gctx, m, path) })
+	g.Go(func() error { return rebuild.CheckTrailer(gctx, m, path) })
 	g.Go(func() error {
 		f, err := dbfile.Open(path)
 		if err != nil {
@@ -90,7 +89,7 @@ func checkDatabase(ctx context.Context, m *manifest.Manifest, path string) error
 }
 
 // checkFile checks the database. Its bytes are the stored ones, so any error is about them.
-func checkFile(ctx context.Context, m *manifest.Manifest, f *dbfile.File) error {
+func checkFile(ctx context.Context, m *object.Manifest, f *dbfile.File) error {
 	if err := f.Check(ctx); err != nil {
 		return damage.Found(err)
 	}
@@ -106,7 +105,7 @@ func checkFile(ctx context.Context, m *manifest.Manifest, f *dbfile.File) error 
 }
 
 // differences names each field that differs, as in the manifest.
-func differences(want, got manifest.Database) string {
+func differences(want, got object.Database) string {
 	var all []string
 	w, g := reflect.ValueOf(want), reflect.ValueOf(got)
 	for i := range w.NumField() {
@@ -122,8 +121,8 @@ func differences(want, got manifest.Database) string {
 }
 
 // Database returns the fields of a manifest for a database file.
-func Database(i dbfile.Info, sum object.SHA256) manifest.Database {
-	return manifest.Database{
+func Database(i dbfile.Info, sum object.SHA256) object.Database {
+	return object.Database{
 		Revision: i.Revision, CompactRevision: i.CompactRevision, Keys: i.Keys, HashKV: i.HashKV,
 		Leases:       i.Leases,
 		AuthRevision: i.AuthRevision, AuthEnabled: i.AuthEnabled, Alarms: i.Alarms,

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/trust"
@@ -31,7 +31,7 @@ func (s Census) ReadBackCounts() bool {
 }
 
 // Counts reports whether a backup with this signature can replace others after a check, which may be nil.
-func (s Census) Counts(signed trust.Verdict, check *marks.Verification) bool {
+func (s Census) Counts(signed trust.Verdict, check *coord.Verification) bool {
 	t := s.Repo.Trust()
 	switch {
 	case !s.ReadBackCounts():
@@ -112,7 +112,7 @@ func (s Census) addDamage(ctx context.Context, c *repo.Catalog, items []retentio
 		if err != nil {
 			return err
 		}
-		for _, failed := range slices.DeleteFunc(checks, func(v marks.VerifiedRange) bool { return v.OK }) {
+		for _, failed := range slices.DeleteFunc(checks, func(v coord.VerifiedRange) bool { return v.OK }) {
 			for i, it := range items {
 				if it.Timeline == t && failed.First <= it.Revision {
 					items[i].Damaged = max(it.Damaged, min(failed.Last, it.Revision))

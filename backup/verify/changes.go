@@ -8,16 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/term"
 )
 
@@ -39,7 +36,7 @@ type ChangesVerdict struct {
 	// Proofs counts the hashes, of members and of later streamed snapshots, that the rebuilt databases had.
 	Proofs int `json:"proofs"`
 	// Ranges are the good revisions, with their levels.
-	Ranges   []marks.VerifiedRange `json:"ranges,omitempty"`
+	Ranges   []coord.VerifiedRange `json:"ranges,omitempty"`
 	Findings []ChangesFinding      `json:"findings,omitempty"`
 	// Notes are no findings: reported gaps, segments without a snapshot before them, hashes that could not be
 	// compared.
@@ -66,12 +63,12 @@ type logCheck struct {
 	segmentSet
 	o         *Options
 	timeline  object.Timeline
-	snaps     []cover.Snapshot // readable, and without known problems
-	manifests map[object.SnapshotID]*manifest.Manifest
+	snaps     []changelog.Snapshot // readable, and without known problems
+	manifests map[object.SnapshotID]*object.Manifest
 	oldest    object.Revision // of the timeline's backups, damaged ones included
 	want      []span          // revisions to verify
 	chosen    []object.Segment
-	proofs    []changes.Proof
+	proofs    []changelog.Proof
 	opened    bool // an identity has decrypted a backup, so it is not simply a wrong one
 	backups   []Verdict
 	verdict   ChangesVerdict
@@ -118,8 +115,8 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 ) {
 	l := &logCheck{
 		segmentSet: segmentSet{c.SegmentsOf(t), map[string]bool{}, map[*object.Fold][]object.Segment{}},
-		o:          o, timeline: t, manifests: map[object.SnapshotID]*manifest.Manifest{},
-		verdict: ChangesVerdict{Timeline: t, Level: marks.LevelContent},
+		o:          o, timeline: t, manifests: map[object.SnapshotID]*object.Manifest{},
+		verdict: ChangesVerdict{Timeline: t, Level: coord.LevelContent},
 	}
 	l.backups = slices.DeleteFunc(slices.Clone(verdicts), func(v Verdict) bool { return v.Timeline != t })
 	var usable []repo.Entry
@@ -129,7 +126,7 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 		}
 		i := slices.IndexFunc(verdicts, func(v Verdict) bool { return v.ID == e.ID })
 		l.opened = l.opened || i >= 0 && e.Encrypted && verdicts[i].OK &&
-			verdicts[i].Level != marks.LevelBytes
+			verdicts[i].Level != coord.LevelBytes
 		if e.Timeline == t && (i < 0 || verdicts[i].OK) {
 			usable = append(usable, e)
 		}
@@ -146,10 +143,10 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 		mu.Lock()
 		defer mu.Unlock()
 		l.manifests[e.ID] = m
-		l.snaps = append(l.snaps, cover.Snapshot{Entry: e, Compact: m.Database.CompactRevision})
+		l.snaps = append(l.snaps, changelog.Snapshot{Entry: e, Compact: m.Database.CompactRevision})
 		return nil
 	})
-	slices.SortFunc(l.snaps, func(a, b cover.Snapshot) int {
+	slices.SortFunc(l.snaps, func(a, b changelog.Snapshot) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.ID, b.ID))
 	})
 	return l, err
@@ -209,18 +206,18 @@ func (l *logCheck) unverified(ctx context.Context) ([]span, error) {
 	if err != nil {
 		return nil, err
 	}
-	level := marks.LevelContent
+	level := coord.LevelContent
 	switch {
 	case l.o.Boot != nil:
-		level = marks.LevelRebuilt
+		level = coord.LevelRebuilt
 	case len(l.o.Identities) == 0 &&
 		slices.ContainsFunc(l.all, func(s object.Segment) bool { return s.Encrypted }):
-		level = marks.LevelBytes
+		level = coord.LevelBytes
 	}
 	var out []span
 	next := object.Revision(1)
 	for _, m := range marked {
-		if !m.OK || !marks.AtLeast(m.Level, level) {
+		if !m.OK || !coord.LevelAtLeast(m.Level, level) {
 			continue
 		}
 		if m.First > next {
@@ -234,7 +231,7 @@ func (l *logCheck) unverified(ctx context.Context) ([]span, error) {
 // run reads, compares and, in a deep verification, rebuilds.
 func (l *logCheck) run(ctx context.Context) error {
 	v := &l.verdict
-	v.Segments = fold.Count(l.chosen...)
+	v.Segments = repo.CountSegments(l.chosen...)
 	v.First, v.Last = l.chosen[0].First, l.chosen[0].Last
 	for _, s := range l.chosen {
 		v.Bytes += s.Size
@@ -243,7 +240,7 @@ func (l *logCheck) run(ctx context.Context) error {
 	if err := l.readSegments(ctx); err != nil {
 		return err
 	}
-	if v.Level != marks.LevelBytes {
+	if v.Level != coord.LevelBytes {
 		if err := l.compareOverlaps(ctx); err != nil {
 			return err
 		}
@@ -255,7 +252,7 @@ func (l *logCheck) run(ctx context.Context) error {
 		l.addRange(r.first, r.last, v.Level)
 	}
 	l.reportJoins()
-	if l.o.Boot != nil && v.Level != marks.LevelBytes {
+	if l.o.Boot != nil && v.Level != coord.LevelBytes {
 		if err := l.proveHashes(ctx); err != nil {
 			return err
 		}
@@ -268,12 +265,12 @@ func (l *logCheck) run(ctx context.Context) error {
 
 // noteOlderUsers says so if no snapshot has the last change of users yet.
 func (l *logCheck) noteOlderUsers(ctx context.Context) error {
-	all, err := lineage.UsersChanges(ctx, l.o.Repo, l.timeline)
+	all, err := timeline.UsersChanges(ctx, l.o.Repo, l.timeline)
 	if len(all) == 0 {
 		return err
 	}
 	last := all[len(all)-1]
-	hasIt := func(s cover.Snapshot) bool { return !last.Follows(lineage.UsersOf(l.manifests[s.ID])) }
+	hasIt := func(s changelog.Snapshot) bool { return !last.Follows(timeline.UsersOf(l.manifests[s.ID])) }
 	if !slices.ContainsFunc(l.snaps, hasIt) {
 		l.notef("no snapshot has the change of users, roles or passwords that was seen at %s", term.Time(last.By.At))
 	}
@@ -294,7 +291,7 @@ func (l *logCheck) notef(format string, a ...any) {
 // addRange records that a range is good at a level.
 func (l *logCheck) addRange(first, last object.Revision, level string) {
 	if first <= last {
-		l.verdict.Ranges = append(l.verdict.Ranges, marks.VerifiedRange{
+		l.verdict.Ranges = append(l.verdict.Ranges, coord.VerifiedRange{
 			First: first, Last: last, Level: level, OK: true, At: l.o.Now(), Host: l.o.Host,
 		})
 	}
@@ -306,7 +303,7 @@ func (l *logCheck) recordRanges(ctx context.Context) {
 	checks := slices.Clone(l.verdict.Ranges)
 	for _, f := range l.verdict.Findings {
 		if f.level != "" && !f.Unreadable {
-			checks = append(checks, marks.VerifiedRange{
+			checks = append(checks, coord.VerifiedRange{
 				First: f.First, Last: f.Last, Level: f.level, Problem: f.Problem, At: l.o.Now(),
 				Host: l.o.Host,
 			})
@@ -323,5 +320,5 @@ func (l *logCheck) recordRanges(ctx context.Context) {
 		l.notef("the marks of verified ranges could not be written: %v", err)
 	}
 	l.setReach(checks)
-	l.verdict.Ranges = marks.Strongest(l.verdict.Ranges)
+	l.verdict.Ranges = coord.StrongestRanges(l.verdict.Ranges)
 }

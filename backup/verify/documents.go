@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/hint"
 )
@@ -126,7 +126,7 @@ func CheckSealed(key string, doc []byte) string {
 		}
 	}
 	var fields map[string]json.RawMessage
-	if err := sealed.Unseal(kind, math.MaxInt32, doc, &fields); err != nil {
+	if err := object.Unseal(kind, math.MaxInt32, doc, &fields); err != nil {
 		return err.Error()
 	}
 	return ""

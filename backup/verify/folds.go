@@ -6,9 +6,8 @@ import (
 	"errors"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -42,8 +41,8 @@ func (set *segmentSet) splitFolds(group, singles []object.Segment) {
 		if f.Fold == nil {
 			continue
 		}
-		members := fold.MembersIn(f, singles)
-		if !fold.Complete(f, members) || slices.ContainsFunc(members, set.isBad) {
+		members := repo.FoldMembersIn(f, singles)
+		if !repo.IsFoldComplete(f, members) || slices.ContainsFunc(members, set.isBad) {
 			set.split[f.Fold] = members
 		}
 	}
@@ -55,7 +54,7 @@ func (set *segmentSet) listAgain(ctx context.Context, r *repo.Repo, segs []objec
 ) (err error) {
 	for i, f := range segs {
 		if err == nil && f.Fold != nil && wanted(f) {
-			set.split[f.Fold], err = repo.UnfoldRemaining(ctx, r, segs[i:i+1], fold.Every)
+			set.split[f.Fold], err = repo.UnfoldRemaining(ctx, r, segs[i:i+1], repo.EveryFold)
 		}
 	}
 	return err
@@ -75,13 +74,13 @@ func (set *segmentSet) unfoldUsable(ctx context.Context, r *repo.Repo, segs []ob
 // unfoldEdges unfolds where the wanted revisions begin and end, so that no others are read. It also unfolds
 // where orphans end, which are counted.
 func (l *logCheck) unfoldEdges(ctx context.Context) (err error) {
-	windows := cover.Windows(l.snaps, l.all)
+	windows := changelog.Windows(l.snaps, l.all)
 	l.all, err = repo.TryUnfold(ctx, l.o.Repo, l.all, func(s object.Segment) bool {
 		edge := slices.ContainsFunc(l.want, func(w span) bool {
 			return s.Holds(w.first) && !l.wanted(w.first-1, w.first-1) ||
 				s.Holds(w.last) && !l.wanted(w.last+1, w.last+1)
 		})
-		return edge || len(l.want) > 0 && cover.BeginsWindow(windows, s)
+		return edge || len(l.want) > 0 && changelog.BeginsWindow(windows, s)
 	})
 	return err
 }

@@ -8,15 +8,13 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/forked"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // addLineage marks imported files, and the backups before a break in history or a doubt.
 func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retention.Item) error {
-	h, err := lineage.Read(ctx, s.Repo, c)
+	h, err := timeline.ReadHistory(ctx, s.Repo, c)
 	if err == nil {
 		err = h.Newer()
 	}
@@ -29,8 +27,8 @@ func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retenti
 		it := &items[i]
 		byID[it.ID], it.Recorded = it, h.RecordedAt(it.Timeline)
 		switch {
-		case forked.Holds(it.Timeline):
-			it.HeldUntil = it.Time.Add(forked.KeptFor)
+		case object.IsFork(it.Timeline):
+			it.HeldUntil = it.Time.Add(object.ForkKeptFor)
 		case slices.Contains(held, it.Timeline):
 			it.HeldUntil = s.Now.Add(retention.PruneGap)
 		case slices.Contains(lately, it.Timeline): // what the end of a hold frees is not overdue
@@ -42,12 +40,12 @@ func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retenti
 		if it == nil {
 			continue
 		}
-		if it.Undated = h.IsUndated(file); file.Rank != lineage.Proven {
-			it.Imported = file.Rank != lineage.Unproven
-			it.Unproven = file.Rank == lineage.Unproven || !h.Aside(file.Timeline)
+		if it.Undated = h.IsUndated(file); file.Rank != timeline.RankProven {
+			it.Imported = file.Rank != timeline.RankUnproven
+			it.Unproven = file.Rank == timeline.RankUnproven || !h.Aside(file.Timeline)
 		}
 	}
-	for _, t := range lineage.Timelines(c) {
+	for _, t := range timeline.InCatalog(c) {
 		doubts, err := h.Doubts(ctx, t)
 		if err != nil {
 			return err
@@ -66,10 +64,10 @@ func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retenti
 func (o *Options) withOtherHistories(ctx context.Context, c *repo.Catalog, chosen []repo.Entry) (
 	[]repo.Entry, error,
 ) {
-	if len(lineage.Timelines(c)) < 2 {
+	if len(timeline.InCatalog(c)) < 2 {
 		return chosen, nil
 	}
-	h, err := lineage.Read(ctx, o.Repo, c)
+	h, err := timeline.ReadHistory(ctx, o.Repo, c)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +100,7 @@ func (o *Options) newestWithout(ctx context.Context, c *repo.Catalog, omit func(
 		if !errors.Is(err, trust.ErrUntrusted) { // its verification reports any other error
 			return append(found, e)
 		}
-		if errors.Is(err, sealed.ErrDamaged) && len(found) == 0 {
+		if errors.Is(err, object.ErrDamaged) && len(found) == 0 {
 			found = append(found, e)
 		}
 		rest.Entries = slices.DeleteFunc(rest.Entries,

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/term"
 )
 
@@ -22,7 +21,7 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if l.o.Repo.Documents().Withheld(marks.RecordedKey(l.timeline)) != nil { // it may explain every hole
+	if l.o.Repo.Documents().Withheld(coord.RecordedKey(l.timeline)) != nil { // it may explain every hole
 		l.notef("not checked for missing revisions: the recorder's mark is unreadable")
 		return nil //nolint:nilerr // the report lists it as unreadable
 	}
@@ -57,7 +56,7 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 			l.notef("gap: revisions %d to %d were not recorded: %s", g.From, g.To, g.Reason)
 		}
 	}
-	if n := fold.Count(cover.Orphans(l.snaps, l.all)...); n > 0 {
+	if n := repo.CountSegments(changelog.Orphans(l.snaps, l.all)...); n > 0 {
 		l.notef("%s nowhere: no backup directly before", term.Counted(n, "segment leads", "segments lead"))
 	}
 	return nil
@@ -65,12 +64,12 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 
 // prunedMeanwhile returns the revisions that a prune is removing, or has removed since the listing. It
 // removes many segments at once, so a listing beside it has holes. What cannot be read explains nothing.
-func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []marks.RecordedGap) {
+func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []coord.RecordedGap) {
 	if len(l.snaps) == 0 {
 		return nil
 	}
 	var through object.Revision
-	open, _ := prune.PlansOf(l.o.Repo).Unfinished(ctx) // first: it may finish before the second listing
+	open, _ := retention.PrunePlansOf(l.o.Repo).Unfinished(ctx) // first: it may finish before the second listing
 	for _, p := range open {
 		for _, rm := range p.Segments {
 			for _, key := range rm.Keys {
@@ -89,15 +88,15 @@ func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []marks.RecordedGa
 		}
 	}
 	// No plan excuses a hole after the newest backup.
-	return []marks.RecordedGap{{From: 1, To: min(through, l.snaps[len(l.snaps)-1].Revision)}}
+	return []coord.RecordedGap{{From: 1, To: min(through, l.snaps[len(l.snaps)-1].Revision)}}
 }
 
 // prunedAfterDoubts returns the revisions between the runs that retention keeps for doubts, and the log
 // proper. Like those before the first segment, they are pruned up to a backup, and never beyond it.
-func (l *logCheck) prunedAfterDoubts(ctx context.Context, runs Runs) (gone []marks.RecordedGap) {
-	doubts, _ := lineage.ReadDoubts(ctx, l.o.Repo, l.timeline) // what cannot be read explains nothing
+func (l *logCheck) prunedAfterDoubts(ctx context.Context, runs Runs) (gone []coord.RecordedGap) {
+	doubts, _ := timeline.ReadDoubts(ctx, l.o.Repo, l.timeline) // what cannot be read explains nothing
 	for i, run := range runs {
-		endsInRun := func(d lineage.Doubt) bool { return run.meets(d.Revision, d.Revision) }
+		endsInRun := func(d timeline.Doubt) bool { return run.meets(d.Revision, d.Revision) }
 		if !slices.ContainsFunc(doubts, endsInRun) {
 			break
 		}
@@ -107,7 +106,7 @@ func (l *logCheck) prunedAfterDoubts(ctx context.Context, runs Runs) (gone []mar
 		}
 		for _, s := range l.snaps {
 			if run.last < s.Revision && s.Revision <= next.last {
-				gone = append(gone, marks.RecordedGap{From: run.last + 1, To: min(s.Revision, next.first-1)})
+				gone = append(gone, coord.RecordedGap{From: run.last + 1, To: min(s.Revision, next.first-1)})
 			}
 		}
 	}
@@ -139,7 +138,7 @@ func (l *logCheck) newestStored(ctx context.Context, last, through object.Revisi
 }
 
 // unexplained returns a hole without the reported gaps and the revisions in snapshots.
-func (l *logCheck) unexplained(hole span, reported []marks.RecordedGap) []span {
+func (l *logCheck) unexplained(hole span, reported []coord.RecordedGap) []span {
 	left := []span{hole}
 	cut := func(first, last object.Revision) {
 		var next []span

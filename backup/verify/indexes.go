@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/logindex"
 )
 
 // listIndexes returns the indexes that this verification compares with their segments.
@@ -13,7 +13,7 @@ func (l *logCheck) listIndexes(ctx context.Context) ([]object.Segment, error) {
 	if l.o.Boot == nil {
 		return nil, nil
 	}
-	return logindex.List(ctx, l.o.Repo, l.timeline)
+	return changelog.ListIndexes(ctx, l.o.Repo, l.timeline)
 }
 
 // checkIndexes compares indexes with segments that were read. A search passes over an index that it cannot
@@ -28,7 +28,7 @@ func (l *logCheck) checkIndexes(ctx context.Context, indexes, segs []object.Segm
 	if len(digests) == 0 {
 		return
 	}
-	for _, p := range logindex.Check(ctx, l.o.Repo, indexes, segs, l.o.Identities, digests) {
+	for _, p := range changelog.CheckIndexes(ctx, l.o.Repo, indexes, segs, l.o.Identities, digests) {
 		x := p.Index
 		wasNamed := l.bad[x.Key] // an index can have segments in two batches
 		switch l.bad[x.Key] = true; {

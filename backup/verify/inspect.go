@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -32,12 +31,12 @@ type Backup struct {
 	// NoQuorum is set if the member had no quorum: the last writes may be missing.
 	NoQuorum bool `json:"no_quorum,omitempty"`
 	// Verified is the last verification; nil if there was none.
-	Verified    *marks.Verification `json:"verified,omitempty"`
+	Verified    *coord.Verification `json:"verified,omitempty"`
 	LockedUntil time.Time           `json:"locked_until,omitzero"`
 	Signed      trust.Verdict       `json:"signed"` // who signed the manifest
 	// Stores are the names of the stores in which it is good, if several were listed.
 	Stores []string `json:"stores,omitempty"`
-	// Compact is the beginning of the snapshot's own history; cover.Unknown if its manifest is unreadable.
+	// Compact is the beginning of the snapshot's own history; changelog.UnknownCompact if its manifest is unreadable.
 	Compact object.Revision `json:"-"`
 	// Recipients are the public keys that it is encrypted to.
 	Recipients []string `json:"-"`
@@ -69,14 +68,14 @@ func Inspect(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (
 func describe(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (Backup, error) {
 	out := Backup{
 		ID: e.ID, Time: e.Time(), Timeline: e.Timeline, Revision: e.Revision, Stored: e.Data.Size,
-		Encrypted: e.Encrypted, Compact: cover.Unknown,
+		Encrypted: e.Encrypted, Compact: changelog.UnknownCompact,
 	}
 	m, err := r.Inspect(ctx, e)
 	if problem, about := damage.Of(ctx, err); about {
 		out.Problem, out.Unreadable = problem, errors.Is(err, store.Unreadable)
-		if sealed.IsRefusal(err) {
+		if object.IsRefusal(err) {
 			out.newer = err
-		} else if errors.Is(err, sealed.ErrNewerFormat) {
+		} else if errors.Is(err, object.ErrNewerFormat) {
 			out.Signed, _ = trust.VerdictOf(err)
 		}
 		return out, nil

@@ -6,17 +6,16 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/term"
 )
 
@@ -29,7 +28,7 @@ const (
 )
 
 // checkJoin seeks the evidence of two histories for which a restore would refuse to continue a snapshot.
-func (o *Options) checkJoin(ctx context.Context, m *manifest.Manifest, path string, v *Verdict) {
+func (o *Options) checkJoin(ctx context.Context, m *object.Manifest, path string, v *Verdict) {
 	if o.catalog == nil {
 		return
 	}
@@ -43,14 +42,14 @@ func (o *Options) checkJoin(ctx context.Context, m *manifest.Manifest, path stri
 		}
 		return o.followLog(ctx, m, f, segs)
 	})
-	v.mixed, _ = errors.AsType[*seam.Error](err)
+	v.mixed, _ = errors.AsType[*timeline.ContradictionError](err)
 	if v.mixed == nil {
 		v.notJoined = err
 	}
 }
 
 // followLog reads the last point that a snapshot leads to, without keeping a key.
-func (o *Options) followLog(ctx context.Context, m *manifest.Manifest, f *dbfile.File,
+func (o *Options) followLog(ctx context.Context, m *object.Manifest, f *dbfile.File,
 	segs []object.Segment,
 ) error {
 	base := m.Database.Revision
@@ -58,14 +57,14 @@ func (o *Options) followLog(ctx context.Context, m *manifest.Manifest, f *dbfile
 	if err != nil {
 		return err
 	}
-	segs, _ = cover.Prefer(segs)
-	last := cover.Reach(segs)(base)
+	segs, _ = changelog.PreferOldest(segs)
+	last := changelog.Reach(segs)(base)
 	if last == base {
 		return nil
 	}
 	segs = slices.DeleteFunc(segs, func(s object.Segment) bool { return s.Last <= base })
-	p := keys.Point{File: f, Segments: rebuild.FromRepo(o.Repo, segs, o.Identities), Revision: last}
-	for _, err := range keys.Get(ctx, p, keys.Range{}) {
+	p := query.Point{File: f, Segments: rebuild.FromRepo(o.Repo, segs, o.Identities), Revision: last}
+	for _, err := range query.Get(ctx, p, query.Range{}) {
 		return err
 	}
 	return nil
@@ -76,7 +75,7 @@ func (l *logCheck) reportJoins() {
 	for _, v := range l.backups {
 		if v.mixed != nil {
 			l.reportMixed(v.ID, v.Revision, v.mixed)
-		} else if v.notJoined != nil && len(l.verdict.Findings) == 0 && l.verdict.Level != marks.LevelBytes {
+		} else if v.notJoined != nil && len(l.verdict.Findings) == 0 && l.verdict.Level != coord.LevelBytes {
 			l.notef("not compared with backup %s: %v", v.ID, v.notJoined)
 		}
 	}
@@ -84,14 +83,14 @@ func (l *logCheck) reportJoins() {
 
 // reportMixed reports the revisions that cannot be restored from a backup. If the contradiction lies within
 // the backup, that is no base from then on.
-func (l *logCheck) reportMixed(id object.SnapshotID, base object.Revision, found *seam.Error) {
+func (l *logCheck) reportMixed(id object.SnapshotID, base object.Revision, found *timeline.ContradictionError) {
 	first := max(base, found.Revision)
 	last := max(first, min(l.nextSnapshot(base)-1, l.verdict.Last))
 	if found.Revision <= base {
 		l.bad[string(id)] = true
 	}
 	l.reportHistories(ChangesFinding{
-		First: first, Last: last, Cause: CauseTwoHistories, level: marks.LevelRebuilt,
+		First: first, Last: last, Cause: CauseTwoHistories, level: coord.LevelRebuilt,
 		Problem: fmt.Sprintf("the change log does not continue backup %s: %v", id, found),
 	})
 }
@@ -114,12 +113,12 @@ func (l *logCheck) reportHistories(f ChangesFinding) {
 // passed its checksums, so neither side is known to be wrong.
 func (r *roll) explainHash(ctx context.Context, t target, got uint32) (ChangesFinding, error) {
 	found := ChangesFinding{
-		First: r.good + 1, Last: t.Revision, Cause: CauseTwoHistories, level: marks.LevelRebuilt,
+		First: r.good + 1, Last: t.Revision, Cause: CauseTwoHistories, level: coord.LevelRebuilt,
 		Problem: fmt.Sprintf(
 			"two histories after revision %d: rebuilt from backup %s, revision %d compacted at %d has HashKV %08x, %s %08x",
 			r.good, r.base.ID, t.Revision, t.CompactRevision, got, t.from, t.Hash),
 	}
-	i := slices.IndexFunc(r.check.snaps, func(s cover.Snapshot) bool { return s.Revision >= t.Revision })
+	i := slices.IndexFunc(r.check.snaps, func(s changelog.Snapshot) bool { return s.Revision >= t.Revision })
 	if i < 0 || r.check.snaps[i].Revision > r.at {
 		return found, nil
 	}

@@ -9,8 +9,6 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
@@ -32,7 +30,7 @@ type KitVerdict struct {
 
 // readKits reads the data of each host's newest node kit, once. A role that cannot read them skips them.
 func (o *Options) readKits(ctx context.Context, rep *Report) error {
-	all := kits.Of(o.Repo.Documents())
+	all := kit.StoreOf(o.Repo.Documents())
 	hosts, err := all.Hosts(ctx)
 	if err != nil {
 		return err
@@ -67,9 +65,9 @@ func (o *Options) readKits(ctx context.Context, rep *Report) error {
 }
 
 // openKit checks a kit as a restore would write it: with the certificates that it can issue again.
-func (o *Options) openKit(ctx context.Context, k *kits.Kit, v *KitVerdict) error {
+func (o *Options) openKit(ctx context.Context, k *kit.Manifest, v *KitVerdict) error {
 	v.ID = k.ID
-	archive, err := kits.Of(o.Repo.Documents()).Open(ctx, k, o.Identities)
+	archive, err := kit.StoreOf(o.Repo.Documents()).Open(ctx, k, o.Identities)
 	if err != nil {
 		return err
 	}
@@ -89,7 +87,7 @@ func (o *Options) openKit(ctx context.Context, k *kits.Kit, v *KitVerdict) error
 const kitProblemsMax = 100
 
 // matchKits decrypts objects of a verified database with the keys of the kits.
-func matchKits(ctx context.Context, all []KitVerdict, m *manifest.Manifest, path string) error {
+func matchKits(ctx context.Context, all []KitVerdict, m *object.Manifest, path string) error {
 	if !slices.ContainsFunc(all, func(v KitVerdict) bool { return v.keys != nil }) {
 		return nil
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/term"
 )
 
@@ -13,10 +13,10 @@ func (l *logCheck) excuseAccepted(ctx context.Context) error {
 	if len(l.verdict.Findings) == 0 {
 		return nil
 	}
-	losses, err := lineage.ReadLosses(ctx, l.o.Repo, l.timeline)
+	losses, err := timeline.ReadLosses(ctx, l.o.Repo, l.timeline)
 	var open []ChangesFinding
 	for _, f := range l.verdict.Findings {
-		i := slices.IndexFunc(losses, func(loss lineage.Loss) bool {
+		i := slices.IndexFunc(losses, func(loss timeline.Loss) bool {
 			return loss.First <= f.First && f.Last <= loss.Last
 		})
 		if i < 0 || f.Unreadable {

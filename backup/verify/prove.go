@@ -8,12 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/term"
@@ -22,7 +21,7 @@ import (
 // target is a hash that the rebuilt database must have: one that a member reported while the log was
 // recorded, or that of a later snapshot that etcd streamed.
 type target struct {
-	changes.Proof
+	changelog.Proof
 	from string // who reported it
 	own  bool   // from a manifest, so it does not matter if the log does not lead there
 	// backup is the streamed snapshot that has it, if any.
@@ -34,7 +33,7 @@ type target struct {
 // manifest counts.
 func (l *logCheck) targets() []target {
 	var out []target
-	add := func(p changes.Proof, own bool, format string, a ...any) {
+	add := func(p changelog.Proof, own bool, format string, a ...any) {
 		out = append(out, target{Proof: p, own: own, from: fmt.Sprintf(format, a...)})
 	}
 	for _, p := range l.proofs {
@@ -44,11 +43,11 @@ func (l *logCheck) targets() []target {
 		m := l.manifests[s.ID]
 		if m.MadeFrom == nil {
 			db := m.Database
-			add(changes.Proof{Revision: db.Revision, CompactRevision: db.CompactRevision, Hash: db.HashKV},
+			add(changelog.Proof{Revision: db.Revision, CompactRevision: db.CompactRevision, Hash: db.HashKV},
 				true, "backup %s has", s.ID)
 			out[len(out)-1].backup = s.ID
 		} else if p := m.MadeFrom.Proof; p != nil {
-			add(changes.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV}, true,
+			add(changelog.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV}, true,
 				"member %s reported at %s", p.MemberID, p.Time.UTC().Format(time.RFC3339))
 		}
 	}
@@ -102,8 +101,8 @@ func (l *logCheck) proveHashes(ctx context.Context) error {
 
 // needsNoRebuild reports whether a member's hash is of a revision that no restore takes from the log. A log
 // can begin before the oldest backup, and an idle cluster stays at the revision of its backup.
-func (l *logCheck) needsNoRebuild(p changes.Proof) bool {
-	return p.Revision < l.oldest || slices.ContainsFunc(l.snaps, func(s cover.Snapshot) bool {
+func (l *logCheck) needsNoRebuild(p changelog.Proof) bool {
+	return p.Revision < l.oldest || slices.ContainsFunc(l.snaps, func(s changelog.Snapshot) bool {
 		db := l.manifests[s.ID].Database
 		contradicts := db.CompactRevision == p.CompactRevision && db.HashKV != p.Hash
 		return s.Revision == p.Revision && !l.bad[string(s.ID)] && !contradicts
@@ -112,7 +111,7 @@ func (l *logCheck) needsNoRebuild(p changes.Proof) bool {
 
 // findBase returns the newest usable snapshot below a revision, and the last revision to which the usable
 // segments take it.
-func (l *logCheck) findBase(below, floor object.Revision) (best cover.Snapshot, reach object.Revision,
+func (l *logCheck) findBase(below, floor object.Revision) (best changelog.Snapshot, reach object.Revision,
 	ok bool,
 ) {
 	for _, s := range l.snaps {
@@ -123,7 +122,7 @@ func (l *logCheck) findBase(below, floor object.Revision) (best cover.Snapshot, 
 	if !ok {
 		return best, 0, false
 	}
-	for _, w := range cover.Windows([]cover.Snapshot{best}, l.usable()) {
+	for _, w := range changelog.Windows([]changelog.Snapshot{best}, l.usable()) {
 		reach = w.To
 	}
 	return best, reach, true
@@ -131,7 +130,7 @@ func (l *logCheck) findBase(below, floor object.Revision) (best cover.Snapshot, 
 
 // witnessed returns the newest revision up to which a snapshot's content comes from etcd itself. One made by
 // a compaction may contain errors of its segments.
-func (l *logCheck) witnessed(s cover.Snapshot) object.Revision {
+func (l *logCheck) witnessed(s changelog.Snapshot) object.Revision {
 	at, m := s.Revision, l.manifests[s.ID]
 	for m != nil && m.MadeFrom != nil && m.MadeFrom.Segments > 0 {
 		at = m.MadeFrom.Revision
@@ -145,7 +144,7 @@ func (l *logCheck) witnessed(s cover.Snapshot) object.Revision {
 
 // reportRebuild turns an error of a rebuild into a finding if it is about an object. That object is not used
 // again, so that the next attempt uses others.
-func (l *logCheck) reportRebuild(ctx context.Context, base cover.Snapshot, err error) error {
+func (l *logCheck) reportRebuild(ctx context.Context, base changelog.Snapshot, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -162,7 +161,7 @@ func (l *logCheck) reportRebuild(ctx context.Context, base cover.Snapshot, err e
 		if s, err := object.ParseSegmentKey(at.Segment); err == nil && !l.isBad(s) {
 			l.report(ChangesFinding{
 				Key: s.Key, First: max(s.First, at.Revision), Last: s.Last,
-				Problem: problem, level: marks.LevelRebuilt, Unreadable: errors.Is(at, store.Unreadable),
+				Problem: problem, level: coord.LevelRebuilt, Unreadable: errors.Is(at, store.Unreadable),
 			})
 			return l.listAgain(ctx, l.o.Repo, l.all, func(f object.Segment) bool { return f.Holds(s.First) })
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -42,8 +42,8 @@ func RunsOf(segs []object.Segment) Runs {
 // Verified returns the part of the marks within a range of revisions, and for each level the revision up to
 // which it has no hole from the first segment on, the strongest level first. Revisions without a segment do
 // not count.
-func (runs Runs) Verified(marked []marks.VerifiedRange,
-	first, last object.Revision) (in []marks.VerifiedRange,
+func (runs Runs) Verified(marked []coord.VerifiedRange,
+	first, last object.Revision) (in []coord.VerifiedRange,
 	reach []Reach,
 ) {
 	w := span{first, last}
@@ -55,8 +55,8 @@ func (runs Runs) Verified(marked []marks.VerifiedRange,
 	}
 	to := object.Revision(0)
 	for _, level := range []string{
-		marks.LevelProven, marks.LevelRebuilt, marks.LevelContent,
-		marks.LevelBytes,
+		coord.LevelProven, coord.LevelRebuilt, coord.LevelContent,
+		coord.LevelBytes,
 	} {
 		if r := runs.reachOf(level, in, w); r > to {
 			reach = append(reach, Reach{Level: level, To: r})
@@ -66,7 +66,7 @@ func (runs Runs) Verified(marked []marks.VerifiedRange,
 	return in, reach
 }
 
-func (runs Runs) reachOf(level string, marked []marks.VerifiedRange, w span) (to object.Revision) {
+func (runs Runs) reachOf(level string, marked []coord.VerifiedRange, w span) (to object.Revision) {
 	from, _ := slices.BinarySearchFunc(runs, w.first,
 		func(run span, first object.Revision) int { return cmp.Compare(run.last, first) })
 	for _, run := range runs[from:] {
@@ -75,8 +75,8 @@ func (runs Runs) reachOf(level string, marked []marks.VerifiedRange, w span) (to
 		}
 		last := min(run.last, w.last)
 		for next := max(run.first, w.first); next <= last; next = to + 1 {
-			i := slices.IndexFunc(marked, func(m marks.VerifiedRange) bool {
-				return m.OK && m.First <= next && next <= m.Last && marks.AtLeast(m.Level, level)
+			i := slices.IndexFunc(marked, func(m coord.VerifiedRange) bool {
+				return m.OK && m.First <= next && next <= m.Last && coord.LevelAtLeast(m.Level, level)
 			})
 			if i < 0 {
 				return to
@@ -89,9 +89,9 @@ func (runs Runs) reachOf(level string, marked []marks.VerifiedRange, w span) (to
 
 // setReach sets how far each level reaches in the verified range: one equal hash proves nothing about later
 // changes.
-func (l *logCheck) setReach(checks []marks.VerifiedRange) {
+func (l *logCheck) setReach(checks []coord.VerifiedRange) {
 	v := &l.verdict
-	_, v.Reach = l.restorable().Verified(marks.Strongest(checks), v.First, v.Last)
+	_, v.Reach = l.restorable().Verified(coord.StrongestRanges(checks), v.First, v.Last)
 	if len(v.Reach) == 1 && v.Reach[0].To == v.Last {
 		v.Level = v.Reach[0].Level
 	}

@@ -7,14 +7,13 @@ import (
 	"fmt"
 	"os"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
-	"etcd-steward/internal/backup/seam"
+	"etcd-steward/backup/timeline"
 )
 
 // Limits bound the disk space that a rebuild takes.
@@ -35,7 +34,7 @@ const legSegments = 10_000
 // roll takes one snapshot forward along its segments, leg by leg, and compares hashes on the way.
 type roll struct {
 	check   *logCheck
-	base    cover.Snapshot
+	base    changelog.Snapshot
 	targets []target // within reach, oldest first
 
 	done     int // targets that were compared or skipped
@@ -56,7 +55,7 @@ func (r *roll) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	plan, err := cover.Cover([]cover.Snapshot{{Entry: r.base.Entry, Compact: cover.Unknown}}, usable,
+	plan, err := changelog.Cover([]changelog.Snapshot{{Entry: r.base.Entry, Compact: changelog.UnknownCompact}}, usable,
 		l.timeline, last)
 	if err != nil {
 		return err
@@ -67,8 +66,8 @@ func (r *roll) run(ctx context.Context) (err error) {
 	}
 	defer s.Remove(&err)
 	stage, applied := "rebuild "+l.timeline.String(), int64(0)
-	for group := range fold.Groups(plan.Segments, legSegments) {
-		segs, err := l.unfoldUsable(ctx, l.o.Repo, group, fold.Every)
+	for group := range repo.GroupSegments(plan.Segments, legSegments) {
+		segs, err := l.unfoldUsable(ctx, l.o.Repo, group, repo.EveryFold)
 		if err != nil {
 			return err
 		}
@@ -94,16 +93,16 @@ func (r *roll) run(ctx context.Context) (err error) {
 }
 
 // fetchBase decrypts the snapshot into a working directory.
-func (r *roll) fetchBase(ctx context.Context, log int64) (*scratch.Dir, error) {
+func (r *roll) fetchBase(ctx context.Context, log int64) (*rebuild.ScratchDir, error) {
 	m := r.check.manifests[r.base.ID]
 	content := m.ContentSize()
 	grown := content + min(8*log, r.check.o.Limits.orDefault().Growth)
-	s, err := scratch.New(r.check.o.Scratch, 2*grown)
+	s, err := rebuild.NewScratchDir(r.check.o.Scratch, 2*grown)
 	if err != nil {
 		return nil, err
 	}
 	o := r.check.o
-	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities,
+	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities,
 		o.Progress.Stage("fetch "+string(m.ID), m.Object.Size), true); err != nil {
 		s.Remove(&err)
 		return nil, err
@@ -121,7 +120,7 @@ func (r *roll) applyLeg(ctx context.Context, segs []object.Segment, last object.
 		Segments: rebuild.FromRepo(l.o.Repo, segs, l.o.Identities), NoProof: true,
 	})
 	// The file is complete nevertheless. A hash tells more: from where on the revisions are in doubt.
-	mixed, isMixed := errors.AsType[*seam.Error](err)
+	mixed, isMixed := errors.AsType[*timeline.ContradictionError](err)
 	if err != nil && !isMixed {
 		return err
 	}
@@ -166,8 +165,8 @@ func (r *roll) compareHash(ctx context.Context, t target) error {
 		return err
 	}
 	l.verdict.Proofs++
-	l.addRange(r.base.Revision+1, t.Revision, marks.LevelRebuilt)
-	l.addRange(max(r.base.Revision, t.CompactRevision)+1, t.Revision, marks.LevelProven)
+	l.addRange(r.base.Revision+1, t.Revision, coord.LevelRebuilt)
+	l.addRange(max(r.base.Revision, t.CompactRevision)+1, t.Revision, coord.LevelProven)
 	r.good = t.Revision
 	return nil
 }

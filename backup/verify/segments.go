@@ -13,15 +13,12 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -43,7 +40,7 @@ type segmentRead struct {
 	removed bool  // since it was listed
 	blind   bool  // encrypted, and there is no identity
 	locked  error // no identity decrypts it
-	proofs  []changes.Proof
+	proofs  []changelog.Proof
 	digest  uint64 // for the comparison with an index, in a deep verification
 
 	unreadable bool // the problem is no damage
@@ -58,8 +55,8 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for group := range fold.Groups(l.chosen, fold.BatchSize) {
-		segs, err := repo.UnfoldRemaining(ctx, l.o.Repo, group, fold.Every)
+	for group := range repo.GroupSegments(l.chosen, repo.FoldBatchSize) {
+		segs, err := repo.UnfoldRemaining(ctx, l.o.Repo, group, repo.EveryFold)
 		if err != nil {
 			return err
 		}
@@ -67,7 +64,7 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		removed += max(0, fold.Count(group...)-len(segs))
+		removed += max(0, repo.CountSegments(group...)-len(segs))
 		for i, r := range reads {
 			locked, opened = cmp.Or(locked, r.locked), opened || r.locked == nil
 			if l.addRead(segs[i], r); r.removed {
@@ -84,7 +81,7 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 		l.notef("%s removed while the log was verified",
 			term.Counted(removed, "segment was", "segments were"))
 	}
-	if l.verdict.Level == marks.LevelBytes {
+	if l.verdict.Level == coord.LevelBytes {
 		l.notef("bytes only: without an identity segments cannot be decrypted")
 	}
 	return nil
@@ -101,7 +98,7 @@ func (l *logCheck) addRead(s object.Segment, r segmentRead) {
 		})
 	}
 	if r.blind {
-		l.verdict.Level = marks.LevelBytes
+		l.verdict.Level = coord.LevelBytes
 	}
 	l.proofs = append(l.proofs, r.proofs...)
 }
@@ -142,9 +139,9 @@ func (o *Options) readSegment(ctx context.Context, s object.Segment, decoders sl
 	if out.blind {
 		err = o.checkStored(ctx, s)
 	} else {
-		var digest *logindex.Digest
+		var digest *changelog.OutlineDigest
 		if o.Boot != nil {
-			digest = new(logindex.Digest)
+			digest = new(changelog.OutlineDigest)
 			defer func() { out.digest = digest.Sum() }()
 		}
 		out.proofs, err = decodeSegment(ctx, o.Repo, s, o.Identities, decoders, digest)
@@ -217,21 +214,21 @@ func (h *head) Write(p []byte) (int, error) {
 // CheckSegment decodes a segment and returns its proofs. It checks the header against the name, the order of
 // the events, and all hashes.
 func CheckSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity) (
-	proofs []changes.Proof, err error,
+	proofs []changelog.Proof, err error,
 ) {
 	return decodeSegment(ctx, r, s, ids, make(slots, 1), nil)
 }
 
 // decodeSegment adds the records to digest, unless that is nil.
 func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity, decoders slots,
-	digest *logindex.Digest,
-) (proofs []changes.Proof, err error) {
+	digest *changelog.OutlineDigest,
+) (proofs []changelog.Proof, err error) {
 	body, err := r.SegmentData(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	defer decoders.occupy()()
-	seg, err := changes.NewSegment(body, s, ids)
+	seg, err := changelog.NewSegment(body, s, ids)
 	if err != nil {
 		return nil, fmt.Errorf("open segment %s: %w", s.Key, errors.Join(err, body.Close()))
 	}
@@ -247,7 +244,7 @@ func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []ag
 		if err != nil {
 			return proofs, fmt.Errorf("segment %s: %w", s.Key, err)
 		}
-		if rec.Kind == changes.KindProof && len(proofs) < segmentProofsMax {
+		if rec.Kind == changelog.KindProof && len(proofs) < segmentProofsMax {
 			proofs = append(proofs, rec.Proof)
 		}
 	}
@@ -255,7 +252,7 @@ func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []ag
 
 // compareOverlaps reports segments that hold different changes for the same revisions.
 func (l *logCheck) compareOverlaps(ctx context.Context) error {
-	pairs := cover.Overlaps(l.usable())
+	pairs := changelog.Overlaps(l.usable())
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(segmentWorkers / 2)
 	found := make([]string, len(pairs))
@@ -279,7 +276,7 @@ func (l *logCheck) compareOverlaps(ctx context.Context) error {
 			l.report(ChangesFinding{
 				Key: p[1].Key, First: max(p[0].First, p[1].First),
 				Last: min(p[0].Last, p[1].Last), Problem: found[i] + "; the other segment is " + p[0].Key,
-				level: marks.LevelContent,
+				level: coord.LevelContent,
 			})
 			l.bad[p[0].Key] = true
 		}
@@ -289,15 +286,15 @@ func (l *logCheck) compareOverlaps(ctx context.Context) error {
 
 // compareSegments returns the difference between two segments, or "".
 func (o *Options) compareSegments(ctx context.Context, a, b object.Segment) (string, error) {
-	x, err := changes.OpenSegment(ctx, o.Repo, a, o.Identities)
+	x, err := changelog.OpenSegment(ctx, o.Repo, a, o.Identities)
 	if err != nil {
 		return "", err
 	}
-	y, err := changes.OpenSegment(ctx, o.Repo, b, o.Identities)
+	y, err := changelog.OpenSegment(ctx, o.Repo, b, o.Identities)
 	if err != nil {
 		return "", errors.Join(err, x.Close())
 	}
-	err = changes.Agree(x.Decoder, y.Decoder)
+	err = changelog.Agree(x.Decoder, y.Decoder)
 	problem := ""
 	if text, about := damage.Of(ctx, err); about && !errors.Is(err, store.Unreadable) {
 		problem, err = text, nil

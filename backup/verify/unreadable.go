@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 )
 
@@ -41,7 +41,7 @@ func (r *Report) addDocument(key string, problem error) {
 	if errors.Is(problem, store.Unreadable) {
 		to = &r.UnreadableDocuments
 	}
-	if sealed.IsRefusal(problem) {
+	if object.IsRefusal(problem) {
 		r.Newer = problem
 	}
 	*to = append(*to, Damage{Key: key, Problem: problem.Error()})

@@ -3,7 +3,7 @@ package verify
 import (
 	"errors"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -19,7 +19,7 @@ func resultOfUnread(err error) string {
 	switch v, refused := trust.VerdictOf(err); {
 	case errors.Is(err, store.Unreadable):
 		return ResultUnreadable
-	case !refused || v.State == trust.Forged || errors.Is(err, sealed.ErrDamaged):
+	case !refused || v.State == trust.Forged || errors.Is(err, object.ErrDamaged):
 		return ResultBad
 	case v.State == trust.Unsigned:
 		return ResultUnsigned

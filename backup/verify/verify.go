@@ -1,4 +1,3 @@
-// Package verify reads every byte of backups and the change log again, and reports damage.
 package verify
 
 import (
@@ -12,19 +11,16 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/seam"
 )
 
 // Options choose the backups to verify, and how thoroughly. Of the change log, the part after each backup up
@@ -74,7 +70,7 @@ func (o *Options) byDefault() bool { return !o.named() && !o.All && o.Last == 0 
 // Boot restores a snapshot file (with etcd's trailer) into a scratch etcd, reads it back and compares it with
 // the manifest. It returns how long it took until etcd answered. It may use the file's directory, and leaves
 // nothing there.
-type Boot func(ctx context.Context, file string, m *manifest.Manifest) (seconds float64, err error)
+type Boot func(ctx context.Context, file string, m *object.Manifest) (seconds float64, err error)
 
 // Report is the outcome of a verification.
 type Report struct {
@@ -103,7 +99,7 @@ type Verdict struct {
 	Time     time.Time         `json:"time"`
 	Timeline object.Timeline   `json:"timeline"`
 	Revision object.Revision   `json:"revision"`
-	Level    string            `json:"level"` // how thorough the check was: marks.LevelBytes and so on
+	Level    string            `json:"level"` // how thorough the check was: coord.LevelBytes and so on
 	OK       bool              `json:"ok"`
 	Result   string            `json:"result"` // one of the results below
 	Problem  string            `json:"problem,omitempty"`
@@ -119,7 +115,7 @@ type Verdict struct {
 	Unknown bool `json:"-"`
 	removed bool // by a prune, since it was listed
 	// mixed is set if the change log does not continue it, and notJoined if they could not be compared.
-	mixed     *seam.Error
+	mixed     *timeline.ContradictionError
 	notJoined error
 }
 
@@ -134,7 +130,7 @@ func resultOf(ok bool, level string) string {
 	switch {
 	case !ok:
 		return ResultBad
-	case level == marks.LevelBytes:
+	case level == coord.LevelBytes:
 		return ResultBytes
 	}
 	return ResultOK
@@ -262,7 +258,7 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 	}
 	entries = catalog.Backups()
 	if o.All {
-		return catalog, append(lineage.ArchiveOf(catalog).Backups(), entries...), nil
+		return catalog, append(timeline.ArchiveOf(catalog).Backups(), entries...), nil
 	}
 	return catalog, entries[max(0, len(entries)-o.Last):], nil
 }
@@ -270,7 +266,7 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 // Backup verifies one backup and records the result.
 func (o *Options) Backup(ctx context.Context, e repo.Entry, stage string) (Verdict, error) {
 	v := Verdict{
-		ID: e.ID, Time: e.ID.Time(), Timeline: e.Timeline, Revision: e.Revision, Level: marks.LevelBytes,
+		ID: e.ID, Time: e.ID.Time(), Timeline: e.Timeline, Revision: e.Revision, Level: coord.LevelBytes,
 	}
 	begun := time.Now()
 	err := o.checkBackup(ctx, e, &v, stage)
@@ -281,7 +277,7 @@ func (o *Options) Backup(ctx context.Context, e repo.Entry, stage string) (Verdi
 	if v.Unknown = untrusted || errors.Is(err, store.Unreadable); v.Unknown {
 		v.Problem, v.Result = err.Error(), resultOfUnread(err)
 		several := o.All || o.Kept != nil || o.Last > 1 || len(o.IDs) > 1
-		if untrusted && !errors.Is(err, sealed.ErrDamaged) && !several {
+		if untrusted && !errors.Is(err, object.ErrDamaged) && !several {
 			return v, err
 		}
 		return v, nil
@@ -304,7 +300,7 @@ func (o *Options) Backup(ctx context.Context, e repo.Entry, stage string) (Verdi
 
 // record stores the result. A failure to store it does not change it.
 func (o *Options) record(ctx context.Context, v *Verdict) {
-	err := o.Repo.Marks().PutVerification(ctx, marks.Verification{
+	err := o.Repo.Marks().PutVerification(ctx, coord.Verification{
 		ID: v.ID, Level: v.Level, OK: v.OK, Problem: v.Problem, At: o.Now(), Host: o.Host, Seconds: v.Seconds,
 		RestoreSeconds: v.RestoreSeconds,
 	})

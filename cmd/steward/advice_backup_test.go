@@ -9,15 +9,15 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // repo opens the repository as this operator's machine does.
@@ -43,7 +43,7 @@ func (f *follower) object(pattern string) string {
 // record stores every change, as stewardd does on a master, until stop is called.
 func (f *follower) record() (stop func()) {
 	f.t.Helper()
-	rec, err := recordtest.Start(record.Options{
+	rec, err := recordtest.Start(recorder.Options{
 		Repo: f.repo(), Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: f.Endpoints()}},
 		SpoolDir: f.path("recorder"),
 	})
@@ -148,11 +148,11 @@ func adviseGap(t *testing.T, f *follower) {
 // adviseJob runs a master whose verifications fail.
 func adviseJob(t *testing.T, f *follower) {
 	f.start(lab.EtcdOptions{})
-	job := marks.FailingJob{
+	job := coord.FailingJob{
 		Job: "verify", Since: time.Now().Add(-time.Hour), Reason: "found-wanting",
 		Error: "damaged",
 	}
-	d := marks.Daemon{Host: "master-2", At: time.Now(), Failing: []marks.FailingJob{job}}
+	d := coord.Daemon{Host: "master-2", At: time.Now(), Failing: []coord.FailingJob{job}}
 	if err := f.repo().Marks().PutDaemon(t.Context(), d); err != nil {
 		t.Fatal(err)
 	}

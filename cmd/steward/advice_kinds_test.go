@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 const (

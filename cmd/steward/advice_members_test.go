@@ -12,9 +12,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
-	"etcd-steward/membership/health"
 )
 
 // join executes a new member's part of a plan: it joins as a learner with an empty directory, and becomes a

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
-	"etcd-steward/membership/health"
 )
 
 var reachAdvice = []adviceCase{

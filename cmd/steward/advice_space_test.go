@@ -11,10 +11,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // overwrite overwrites one key until the databases reach a size, or the cluster is full.

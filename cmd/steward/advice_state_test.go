@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
-	"etcd-steward/membership/health"
 )
 
 var stateAdvice = []adviceCase{

@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/fail"
-	"etcd-steward/membership/health"
 )
 
 // follower is an operator who follows the advice of `steward health` literally.
@@ -78,11 +78,11 @@ func withLog(o lab.EtcdOptions) lab.EtcdOptions {
 func (f *follower) backUp() {
 	f.t.Helper()
 	out, errs, code := f.run("steward backup create -o json")
-	var m manifest.Manifest
+	var m object.Manifest
 	if err := json.Unmarshal([]byte(out), &m); err != nil || code != fail.OK {
 		f.t.Fatalf("backup: exit %d, %v\n%s", code, err, errs)
 	}
-	check := marks.Verification{ID: m.ID, Level: marks.LevelDatabase, OK: true, At: time.Now(), Host: "here"}
+	check := coord.Verification{ID: m.ID, Level: coord.LevelDatabase, OK: true, At: time.Now(), Host: "here"}
 	if err := f.repo().Marks().PutVerification(f.t.Context(), check); err != nil {
 		f.t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/membership/act"
+	"etcd-steward/membership/change"
 )
 
 // hurriedSteward is steward with shorter waits. It exists in the test program only. The limits stay as they
@@ -13,7 +13,7 @@ import (
 func hurriedSteward() {
 	o := app.Defaults()
 	o.Pace = command.Pace{
-		Members: act.Pace{
+		Members: change.Pace{
 			Hold: 2 * time.Second, Dead: 10 * time.Second, Watch: 5 * time.Second, Calm: 10 * time.Second,
 			Poll: time.Second, NoProgress: 5 * time.Minute, Promote: 10 * time.Minute, Retry: 5 * time.Minute,
 			Add: 30 * time.Second, Settle: 5 * time.Second, Start: 2 * time.Minute,

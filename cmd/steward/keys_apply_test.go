@@ -16,13 +16,13 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -220,7 +220,7 @@ func (u *undoing) startRecorder() *recordtest.Recorder {
 	u.check(err)
 	newest, err := newestRevision(ctx, u.cli)
 	u.check(err)
-	rec, err := recordtest.Start(record.Options{
+	rec, err := recordtest.Start(recorder.Options{
 		Repo:       r.Trusting(policy),
 		Cluster:    snapshot.Cluster{Access: probe.Access{Endpoints: u.cli.Endpoints()}},
 		Recipients: []age.Recipient{u.id.Recipient()}, SpoolDir: filepath.Join(u.dir, "recorder"),

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/cli"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 )

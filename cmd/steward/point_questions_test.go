@@ -9,14 +9,14 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
 	"etcd-steward/internal/probe"
 )
 
@@ -47,7 +47,7 @@ func TestQuestionsAboutAPoint(t *testing.T) {
 	forge.Must(cli.AuthEnable(ctx))
 	r := forge.Must(repo.Open(ctx, forge.Must(store.Open(ctx, store.Config{URL: "file://" + stored})), "main"))
 	access := probe.Access{Endpoints: []string{etcd.Endpoint(0)}, Username: "root", Password: "secret"}
-	recorder := forge.Must(recordtest.Start(record.Options{
+	recorder := forge.Must(recordtest.Start(recorder.Options{
 		Repo: r.Trusting(forge.Must(ownPolicy(dir))), Cluster: snapshot.Cluster{Access: access},
 		Recipients: []age.Recipient{id.Recipient()}, SpoolDir: t.TempDir(),
 	}))

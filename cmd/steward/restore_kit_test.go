@@ -12,8 +12,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -47,7 +46,7 @@ func TestForgedKit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := kits.Of(r.Trusting(by.Policy(by)).Documents()).Put(t.Context(), "m1", archive,
+		if _, _, err := kit.StoreOf(r.Trusting(by.Policy(by)).Documents()).Put(t.Context(), "m1", archive,
 			[]age.Recipient{id.Recipient()}, time.Now().Add(-ago)); err != nil {
 			t.Fatal(err)
 		}

@@ -19,12 +19,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/manual"
 )
 
@@ -218,17 +215,17 @@ func cmdReseal(ts *testscript.TestScript, _ bool, args []string) {
 	doc, err := os.ReadFile(path)
 	ts.Check(err)
 	var fields map[string]json.RawMessage
-	ts.Check(sealed.Unseal(args[1], 1, doc, &fields))
+	ts.Check(object.Unseal(args[1], 1, doc, &fields))
 	version, err := strconv.Atoi(args[2])
 	ts.Check(err)
-	doc, err = sealed.Seal(args[1], version, fields)
+	doc, err = object.Seal(args[1], version, fields)
 	ts.Check(err)
 	ts.Check(os.WriteFile(path, doc, 0o600))
 }
 
 // ownPolicy returns a policy that signs with the key in a machine's state directory.
 func ownPolicy(stateDir string) (*trust.Policy, error) {
-	own, err := keyfile.LoadOrCreate(filepath.Join(stateDir, "signing-key"))
+	own, err := trust.LoadOrCreateSigner(filepath.Join(stateDir, "signing-key"))
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +272,7 @@ func agedCopy(ctx context.Context, r *repo.Repo, dir, described string, age time
 	if err != nil {
 		return "", err
 	}
-	m, err := manifest.Decode(doc)
+	m, err := object.DecodeManifest(doc)
 	if err != nil {
 		return "", err
 	}

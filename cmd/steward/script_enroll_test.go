@@ -8,9 +8,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/integration/forge"
 )
 
@@ -23,15 +23,15 @@ func cmdEnroll(ts *testscript.TestScript, neg bool, args []string) {
 	ctx := context.Background()
 	r := forge.Must(openRepo(ctx, ts.MkAbs("store/main"), ts.Getenv("STATE_DIRECTORY")))
 	own := trust.Pin{Host: args[0], Key: forge.Must(r.Trust().Signer()).Key()}
-	if code, err := provision.ParseCode(strings.TrimSpace(ts.ReadFile("code.txt"))); err == nil {
-		ts.Check(roster.Join(ctx, r.Documents(), code.Signer(), own))
+	if code, err := setup.ParseJoinCode(strings.TrimSpace(ts.ReadFile("code.txt"))); err == nil {
+		ts.Check(coord.JoinRoster(ctx, r.Documents(), code.Signer(), own))
 		return
 	}
-	code := provision.NewCode()
+	code := setup.NewJoinCode()
 	ts.Check(errors.Join(
-		roster.Create(ctx, r.Documents(), code.Signer(), &roster.Roster{Hosts: []trust.Pin{own}}),
+		coord.CreateRoster(ctx, r.Documents(), code.Signer(), &coord.Roster{Hosts: []trust.Pin{own}}),
 		os.WriteFile(ts.MkAbs("code.txt"), []byte(code.Reveal()+"\n"), 0o600),
-		os.WriteFile(ts.MkAbs("other-code.txt"), []byte(provision.NewCode().Reveal()), 0o600),
+		os.WriteFile(ts.MkAbs("other-code.txt"), []byte(setup.NewJoinCode().Reveal()), 0o600),
 		os.WriteFile(ts.MkAbs("card.yaml"), []byte("trust: {roster_key: "+code.Signer().Key().String()+"}\n"), 0o600),
 	))
 }

@@ -11,8 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/forked"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/backup/timeline"
 )
 
 // fork [-complete]: stores the segments of a directory store's only timeline again, as a fork. -complete then
@@ -29,9 +28,9 @@ func cmdFork(ts *testscript.TestScript, _ bool, args []string) {
 	c, err := r.Catalog(ctx)
 	ts.Check(err)
 	own := c.SegmentsOf(c.Entries[0].Timeline)
-	fork := forked.Timeline(own[0])
+	fork := object.ForkTimeline(own[0])
 	if len(args) > 0 {
-		ts.Check(lineage.CompleteFork(ctx, r, fork, "m2"))
+		ts.Check(timeline.CompleteFork(ctx, r, fork, "m2"))
 		return
 	}
 	for _, s := range own {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
@@ -110,12 +110,12 @@ func cmdRewrite(ts *testscript.TestScript, neg bool, args []string) {
 	doc, err := os.ReadFile(path)
 	ts.Check(err)
 	var body json.RawMessage
-	ts.Check(sealed.Unseal(args[1], 2, doc, &body))
+	ts.Check(object.Unseal(args[1], 2, doc, &body))
 	changed := bytes.Replace(body, []byte(args[2]), []byte(args[3]), 1)
 	if bytes.Equal(changed, body) {
 		ts.Fatalf("%q is not in %s", args[2], body)
 	}
-	doc, err = sealed.Seal(args[1], 2, json.RawMessage(changed))
+	doc, err = object.Seal(args[1], 2, json.RawMessage(changed))
 	ts.Check(err)
 	ts.Check(os.WriteFile(path, doc, 0o600))
 }

@@ -16,14 +16,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
 	"etcd-steward/internal/probe"
 )
 
@@ -137,7 +137,7 @@ func startRecorder(ctx context.Context, ts *testscript.TestScript, access probe.
 	if err = errors.Join(err, keyErr); err != nil {
 		return nil, err
 	}
-	return recordtest.Start(record.Options{
+	return recordtest.Start(recorder.Options{
 		Repo: r.Trusting(policy), Cluster: snapshot.Cluster{Access: access}, Recipients: to,
 		SpoolDir: filepath.Join(ts.Getenv("WORK"), "recorder"),
 	})

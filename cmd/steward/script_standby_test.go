@@ -6,12 +6,12 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // standby DIR: updates a standby from the script's store, with id.txt, as stewardd does.

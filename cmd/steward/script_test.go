@@ -16,12 +16,12 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 )
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
@@ -33,15 +32,15 @@ func TestOverwrittenIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	id, sum := object.NewSnapshotID(time.Now()), object.SHA256(sha256.Sum256(data))
-	m := &manifest.Manifest{
-		ID: id, Cluster: "main", Timeline: line, Database: manifest.Database{
+	m := &object.Manifest{
+		ID: id, Cluster: "main", Timeline: line, Database: object.Database{
 			Revision: 5, Size: 512,
 			SHA256: sum,
 		},
-		Object: manifest.Object{
+		Object: object.DataObject{
 			Key: object.DataKey(line, 5, id, true), Size: 400, SHA256: sum,
 			Recipients: []string{"age1forged"},
-			BlockSize:  1 << 20, Blocks: []manifest.Block{{Size: 200, SHA256: sum}},
+			BlockSize:  1 << 20, Blocks: []object.Block{{Size: 200, SHA256: sum}},
 		},
 	}
 	source := store.Source{Reader: bytes.NewReader(data), Size: int64(len(data)), SHA256: sum}

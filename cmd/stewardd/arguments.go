@@ -8,21 +8,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 // checkArguments refuses a flag whose value is missing, blank or another flag. args lack the program.
 func checkArguments(app *cli.App, args []string) error {
 	flags, command := app.Flags, ""
 	for i := 0; i < len(args); i++ {
-		name := argv.Name(args[i])
+		name := input.FlagName(args[i])
 		switch isFlag := strings.HasPrefix(args[i], "-"); {
 		case isFlag && takesValue(flags, name):
-			words, err := argv.Cut(args[i:])
+			words, err := input.CutFlag(args[i:])
 			// --config= runs without a file.
-			if err := cmp.Or(err, argv.CheckValue(words, name == "config")); err != nil {
+			if err := cmp.Or(err, input.CheckFlagValue(words, name == "config")); err != nil {
 				return fail.New(fail.Usage, err, hint.F("{stewardd --help}"))
 			}
 			i += len(words) - 1

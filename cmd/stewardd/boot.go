@@ -15,12 +15,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/internal/platform"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/drill"
 )
 
 // A deep verification starts a real etcd on a possibly damaged database, which can crash the process. So a
@@ -31,7 +31,7 @@ const bootName = "boot"
 const bootOutputMax = 64 << 10
 
 // bootElsewhere is backup.Boot in a child process.
-func bootElsewhere(ctx context.Context, file string, m *manifest.Manifest) (float64, error) {
+func bootElsewhere(ctx context.Context, file string, m *object.Manifest) (float64, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return 0, fmt.Errorf("locate this executable: %w", err)

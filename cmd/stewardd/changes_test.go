@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
@@ -47,10 +47,10 @@ func (d *stewardd) awaitRecorded(within time.Duration, rev int64) {
 }
 
 // held returns the last window of any-moment recovery on the newest timeline.
-func (r *rig) held(prefix string) (w cover.Window) {
+func (r *rig) held(prefix string) (w changelog.Window) {
 	r.t.Helper()
 	c := r.catalog(prefix)
-	ws := cover.Windows(cover.Snapshots(c), c.Segments)
+	ws := changelog.Windows(changelog.SnapshotsOf(c), c.Segments)
 	if len(ws) == 0 {
 		r.t.Fatalf("nothing can be restored; %d snapshots, %d segments", len(c.Backups()), len(c.Segments))
 	}

@@ -13,9 +13,8 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/lease"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
@@ -291,12 +290,12 @@ func TestStandbyReadsOldMarkAgain(t *testing.T) {
 	d.awaitLog(time.Minute, "backup done")
 	d.term()
 	rp, end := r.repo(""), r.held("")
-	turn := lease.Claim{Holder: "another", Tick: time.Now(), TTL: time.Hour}
-	if _, _, err := lease.Take(t.Context(), rp.Store(), "coordination/recorder.json", turn); err != nil {
+	turn := coord.LeaseClaim{Holder: "another", Tick: time.Now(), TTL: time.Hour}
+	if _, _, err := coord.TakeLease(t.Context(), rp.Store(), "coordination/recorder.json", turn); err != nil {
 		t.Fatal(err)
 	}
 	recordedAt := func(at time.Time) {
-		mark := marks.Recorded{Timeline: end.Timeline, Highest: end.To, Through: end.To, Time: at}
+		mark := coord.Recorded{Timeline: end.Timeline, Highest: end.To, Through: end.To, Time: at}
 		if err := rp.Marks().PutRecorded(t.Context(), mark); err != nil {
 			t.Fatal(err)
 		}

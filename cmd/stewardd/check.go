@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/config/schedule"
+	"etcd-steward/internal/input"
 )
 
 // checkConfig succeeds if the daemon would start with this configuration. It shows how schedules and
@@ -56,7 +56,7 @@ func checkConfig(c *cli.Context) error {
 
 // describeSchedules returns a line with the next three ticks of each job.
 func describeSchedules(cfg *config.Config, cl *config.Cluster, now time.Time) (text string, doubts []string) {
-	describe := func(job string, s schedule.Schedule) {
+	describe := func(job string, s input.Schedule) {
 		var ticks []string
 		for at := s.Next(now); !at.IsZero() && len(ticks) < 3; at = s.Next(at) {
 			ticks = append(ticks, at.In(cl.Location()).Format(time.DateTime))

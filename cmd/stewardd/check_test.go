@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 )
 
 // copyCredentialsCommand is what stewardd-secrets.service runs.

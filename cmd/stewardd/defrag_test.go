@@ -12,10 +12,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/planstore"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/load"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
 )
 
@@ -144,7 +144,7 @@ func TestScheduledDefragYields(t *testing.T) {
 	d := r.start(s)
 	d.awaitLog(time.Minute, "attempt failed.*job=defrag.*"+p.ID+" is open")
 
-	pause := marks.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour), Reason: "disks"}
+	pause := coord.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour), Reason: "disks"}
 	must(r.repo("lab").Marks().PutPause(ctx, pause))
 	d.awaitMetric(time.Minute, "steward_paused_until_timestamp_seconds", func(v float64) bool { return v > 0 })
 	must(runner.Run(ctx, p, "m9"))

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
@@ -40,7 +40,7 @@ func TestScheduledDrill(t *testing.T) {
 
 	// The page agrees with steward health: a success with an earlier revision does not end a failure.
 	newest, _ := r.catalog("").Newest()
-	for _, report := range []marks.Drill{
+	for _, report := range []coord.Drill{
 		{Problem: "keys differ", Revision: newest.Revision + 1},
 		{OK: true, Revision: newest.Revision, RestoreSeconds: 1},
 	} {

@@ -17,12 +17,12 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/health/fleet"
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/monitoring"
-	"etcd-steward/internal/config"
-	"etcd-steward/membership/health"
 )
 
 // A site is a master on which steward and stewardd share a configuration and a key.
@@ -241,7 +241,7 @@ func (s *site) checkCommands() {
 	var rows struct {
 		Clusters []struct {
 			answer
-			State fleet.State
+			State checkup.FleetState
 		}
 	}
 	s.must(json.Unmarshal([]byte(s.steward(s.exit, "fleet -o json")), &rows))

@@ -10,13 +10,13 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/cmd/internal/health/fleet"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 
@@ -32,48 +32,48 @@ type fault struct {
 	notReady string
 	verdict  string // of the page
 	page     []string
-	state    fleet.State
+	state    checkup.FleetState
 	message  string
 	alerts   string
 	remedy   string // a command that health advises, after which it exits with 0
 }
 
 var faults = []fault{
-	{name: "nothing", happen: func(*site) {}, verdict: "Protected", state: fleet.Unpinned},
+	{name: "nothing", happen: func(*site) {}, verdict: "Protected", state: checkup.FleetUnpinned},
 	{
 		name: "snapshot", happen: func(s *site) {
 			s.damage(s.newest().Data.Key)
 			s.verify = yearly // the daemon finds it
 		},
 		findings: "critical verify-failed", exit: 3, notReady: " is damaged: ", verdict: "At risk",
-		state: fleet.Critical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
+		state: checkup.FleetCritical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
 	},
 	{
 		name: "segment", happen: func(s *site) { s.damageSegment(); s.records = false },
 		findings: "critical verify-failed", exit: 3, notReady: "the change log is damaged", verdict: "At risk",
-		state: fleet.Critical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
+		state: checkup.FleetCritical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
 	},
 	{
 		name: "segment-and-new-snapshot", happen: (*site).damageSegment, // ready only by a snapshot on demand
 		findings: "critical verify-failed", exit: 3, verdict: "At risk",
-		state: fleet.Critical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
+		state: checkup.FleetCritical, message: "CRITICAL verify-failed", alerts: "EtcdBackupDamaged",
 	},
 	{
 		name: "break", happen: (*site).loseData,
-		findings: "critical history-break", exit: 3, verdict: "At risk", state: fleet.Critical,
+		findings: "critical history-break", exit: 3, verdict: "At risk", state: checkup.FleetCritical,
 		message: "CRITICAL history-break", alerts: "EtcdHistoryBreak", remedy: "backup create --adopt",
 		page: []string{"etcd is empty", "Before the break: revision 4 ", "2 histories", "Another history"},
 	},
 	{
 		name: "lost", happen: (*site).loseNewest,
 		findings: "critical backup-lost", exit: 3, notReady: "backups lost: ", verdict: "At risk",
-		state: fleet.Critical, message: "CRITICAL backup-lost", alerts: "EtcdCriticalFinding",
+		state: checkup.FleetCritical, message: "CRITICAL backup-lost", alerts: "EtcdCriticalFinding",
 		remedy: "backup create --adopt",
 	},
 	{
 		name:     "retention",
 		happen:   func(s *site) { pruning.NoteDenied(s.t.Context(), s.signedRepo(), time.Now()) },
-		findings: "warning retention", exit: 3, verdict: "Needs attention", state: fleet.Warning,
+		findings: "warning retention", exit: 3, verdict: "Needs attention", state: checkup.FleetWarning,
 		message: "WARNING retention", alerts: "EtcdBackupWarning",
 	},
 	{
@@ -81,15 +81,15 @@ var faults = []fault{
 			key := object.KitName{Host: "one", ID: object.NewSnapshotID(time.Now()), Manifest: true}.Key()
 			repotest.PutRaw(s.t, s.signedRepo().Store(), key, []byte("kits are counted by their names"))
 		},
-		findings: "info daemon-none, info kit-none", verdict: "Protected", state: fleet.Unpinned,
+		findings: "info daemon-none, info kit-none", verdict: "Protected", state: checkup.FleetUnpinned,
 	},
 	{
 		name: "silent-daemon", happen: func(s *site) {
 			other := s.repo(s.name).Trusting(repotest.NewHost(s.t, "other").Policy())
 			s.must(other.Marks().PutFindings(s.t.Context(),
-				marks.DaemonFindings{Host: "other", At: time.Now().Add(-4 * time.Hour)}))
+				coord.DaemonFindings{Host: "other", At: time.Now().Add(-4 * time.Hour)}))
 		},
-		findings: "warning daemon-silent", exit: 3, verdict: "Needs attention", state: fleet.Warning,
+		findings: "warning daemon-silent", exit: 3, verdict: "Needs attention", state: checkup.FleetWarning,
 		message: "WARNING daemon-silent", alerts: "EtcdBackupWarning",
 	},
 	{
@@ -105,12 +105,12 @@ var faults = []fault{
 			s.must(err)
 			s.schedule, s.prune = "never", yearly // or the schedule takes a signed one
 		},
-		findings: "warning signature", exit: 3, verdict: "Needs attention", state: fleet.Warning,
+		findings: "warning signature", exit: 3, verdict: "Needs attention", state: checkup.FleetWarning,
 		message: "WARNING signature", alerts: "EtcdBackupWarning", remedy: "backup create",
 	},
 	{
 		name: "same-disk", onDisk: true, happen: func(*site) {},
-		findings: "info store-shared", verdict: "On one disk", state: fleet.Unpinned,
+		findings: "info store-shared", verdict: "On one disk", state: checkup.FleetUnpinned,
 	},
 	{
 		name: "unreadable", happen: func(s *site) { s.write("secret", "another-secret", 0o600) },

@@ -13,10 +13,10 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/provider"
+	"etcd-steward/integration/repotest"
 )
 
 // TestLife runs daemons with the documented roles on each server, and behind each provider's profile.

@@ -14,8 +14,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
-	"etcd-steward/membership/health"
 )
 
 // newDiskSite returns a master whose store is a directory.

@@ -16,9 +16,9 @@ import (
 
 	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plaintext"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/version"
 )
 
@@ -36,7 +36,7 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	heaplimit.Set(memoryLimit)
+	platform.SetHeapLimit(memoryLimit)
 	a := app(stdout, stderr)
 	err := checkArguments(a, args[1:])
 	if err == nil {

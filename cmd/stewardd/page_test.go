@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/planstore"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 )
@@ -71,14 +71,14 @@ func TestPage(t *testing.T) {
 	d.awaitPage("changes", restorable, "+ change log")
 
 	newest, _ := r.catalog("").Newest()
-	if err := r.repo("").Marks().PutDrill(t.Context(), marks.Drill{
+	if err := r.repo("").Marks().PutDrill(t.Context(), coord.Drill{
 		At: time.Now(), Host: "vault", OK: true, Seconds: 50, RestoreSeconds: 41, Snapshot: newest.ID,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	k := keep.Keep{ID: newest.ID, At: time.Now(), Until: time.Now().AddDate(0, 0, 90), Note: "before 1.35"}
+	k := retention.Keep{ID: newest.ID, At: time.Now(), Until: time.Now().AddDate(0, 0, 90), Note: "before 1.35"}
 	signing := r.repo("").Trusting(repotest.NewHost(t, "m2").Policy())
-	if err := keep.Put(t.Context(), signing.Documents(), k); err != nil {
+	if err := retention.PutKeep(t.Context(), signing.Documents(), k); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Signal(syscall.SIGHUP); err != nil { // it lists the repository again

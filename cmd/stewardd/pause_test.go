@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/integration/lab"
 )
 
@@ -18,7 +18,7 @@ func TestPause(t *testing.T) {
 	r := newRig(t, lab.S3Options{})
 	pause := func(prefix string, length time.Duration) {
 		now := time.Now()
-		p := marks.Pause{Host: "m9", At: now, Until: now.Add(length), Reason: "disks"}
+		p := coord.Pause{Host: "m9", At: now, Until: now.Add(length), Reason: "disks"}
 		if err := r.repo(prefix).Marks().PutPause(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/integration/lab"
 )
 
@@ -56,7 +56,7 @@ func TestPingsFollowTheBackups(t *testing.T) {
 		hook.awaitMore(t, 2)
 		switches = append(switches, hook)
 	}
-	pause := marks.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour)}
+	pause := coord.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour)}
 	if err := r.repo("").Marks().PutPause(t.Context(), pause); err != nil {
 		t.Fatal(err)
 	}

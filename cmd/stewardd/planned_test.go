@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
 )
 

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/monitoring"
+	"etcd-steward/integration/repotest"
 )
 
 // prometheus is the address of a real Prometheus.
@@ -121,7 +121,7 @@ func TestPrometheus(t *testing.T) {
 	program := monitoring.Program(t, "prometheus")
 	r := newRig(t, lab.S3Options{})
 	now := time.Now()
-	drill := marks.Drill{
+	drill := coord.Drill{
 		At: now, Host: "lab", OK: true, Seconds: 2, RestoreSeconds: 1, Snapshot: object.NewSnapshotID(now),
 	}
 	signed := r.repo("").Trusting(repotest.NewHost(t, "lab").Policy())

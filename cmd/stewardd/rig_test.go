@@ -25,9 +25,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // asDaemon in the environment makes the test binary run as stewardd, so that the tested daemon has the race

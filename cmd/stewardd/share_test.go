@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
@@ -26,7 +26,7 @@ func TestShare(t *testing.T) {
 	for i := range 3 {
 		d := r.prepare(settings{name: fmt.Sprint("master", i), schedule: "@every 3s"})
 		// A daemon that makes its key after another's first backup warns of that, and rightly.
-		forge.Must(keyfile.LoadOrCreate(d.state + "/signing-key"))
+		forge.Must(trust.LoadOrCreateSigner(d.state + "/signing-key"))
 		d.run()
 		all = append(all, d)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
@@ -42,7 +42,7 @@ func TestStandby(t *testing.T) {
 	other.more = block + "}"
 	pause := func(length time.Duration) {
 		now := time.Now()
-		p := marks.Pause{Host: "m9", At: now, Until: now.Add(length), Reason: "disks"}
+		p := coord.Pause{Host: "m9", At: now, Until: now.Add(length), Reason: "disks"}
 		if err := r.repo("").Marks().PutPause(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}

@@ -12,13 +12,12 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes/changestest"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 )
 
@@ -108,7 +107,7 @@ func (s *storm) compact() {
 		return
 	}
 	c := s.catalog("")
-	at := int64(cover.Windows(cover.Snapshots(c), c.Segments)[0].To) - int64(s.rng.IntN(300))
+	at := int64(changelog.Windows(changelog.SnapshotsOf(c), c.Segments)[0].To) - int64(s.rng.IntN(300))
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Second)
 	defer cancel()
 	if _, err := s.cli.Compact(ctx, max(at, 1)); err != nil {
@@ -239,7 +238,7 @@ func (s *storm) verified() {
 	rep, err := verify.Run(s.t.Context(), verify.Options{
 		Repo: s.repo(""), All: true, Identities: []age.Identity{s.identity}, Scratch: s.t.TempDir(),
 		Host: "test",
-		Boot: func(context.Context, string, *manifest.Manifest) (float64, error) { return 1, nil },
+		Boot: func(context.Context, string, *object.Manifest) (float64, error) { return 1, nil },
 	})
 	if err != nil {
 		s.t.Fatal(err)

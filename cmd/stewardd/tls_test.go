@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/integration/lab"
 )
 
@@ -121,9 +121,9 @@ func TestStopInTheMiddle(t *testing.T) {
 			}
 			d.checkSpool()
 			tick := time.Date(time.Now().Year(), 1, 1, 0, 0, 0, 0, time.Local)
-			_, o, err := lease.Take(t.Context(), sub.repo(prefix).Store(), "coordination/jobs/snapshot.json",
-				lease.Claim{Holder: "test", Tick: tick, TTL: time.Minute})
-			if err != nil || o != lease.Mine && !strings.Contains(d.log(), "lease not released") {
+			_, o, err := coord.TakeLease(t.Context(), sub.repo(prefix).Store(), "coordination/jobs/snapshot.json",
+				coord.LeaseClaim{Holder: "test", Tick: tick, TTL: time.Minute})
+			if err != nil || o != coord.LeaseMine && !strings.Contains(d.log(), "lease not released") {
 				t.Errorf("the tick was not released: %s %v", o, err)
 			}
 		})

@@ -15,8 +15,8 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 // task is a rebuild that runs in a process of its own, so that its memory is its own. It comes as JSON on

@@ -10,13 +10,13 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
 )
 
@@ -78,7 +78,7 @@ func (l eventLog) put(ctx context.Context, r *repo.Repo, line object.Timeline, f
 		per = 1
 	}
 	var buf bytes.Buffer
-	w, err := changes.NewSealWriter(&buf, nil)
+	w, err := changelog.NewSealWriter(&buf, nil)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (l eventLog) put(ctx context.Context, r *repo.Repo, line object.Timeline, f
 }
 
 // encode writes one segment and closes w.
-func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, last int64, values [][]byte,
+func (l eventLog) encode(w *changelog.SealWriter, line object.Timeline, first, last int64, values [][]byte,
 ) (object.Segment, error) {
 	closed, fill := time.Now(), lab.FillOptions{}
 	if !l.began.IsZero() {
@@ -113,7 +113,7 @@ func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, las
 		ID: object.NewSnapshotID(closed), Encrypted: true,
 	}
 	seg.Key = object.SegmentKey(line, seg.First, seg.Last, seg.ID, true)
-	enc, err := changes.NewEncoder(w, changes.Header{
+	enc, err := changelog.NewEncoder(w, changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, First: seg.First, Last: seg.Last, Events: last - first + 1,
 		EtcdVersion: "3.6.0", Host: "bench", Steward: "bench", Created: closed.UTC(),
 	})
@@ -131,7 +131,7 @@ func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, las
 			delete(l.lives, key)
 			ev.Tombstone, ev.Value = true, revision.AppendTombstone(nil, []byte(key))
 		}
-		err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})
+		err = enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: ev})
 	}
 	if err == nil {
 		err = enc.Close()

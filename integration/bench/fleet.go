@@ -14,13 +14,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/term"
 )
 
@@ -107,13 +107,13 @@ func fillCluster(ctx context.Context, st store.Store, name string, policy *trust
 		errs = append(errs, r.PutSegment(ctx, s, repotest.Source(data[:])))
 	}
 	for _, host := range []string{"m1", "m2", "m3"} {
-		errs = append(errs, notes.PutFindings(ctx, marks.DaemonFindings{Host: host, At: now, Surveys: true}))
+		errs = append(errs, notes.PutFindings(ctx, coord.DaemonFindings{Host: host, At: now, Surveys: true}))
 	}
 	return cmp.Or(append(errs,
 		// It is dated ahead, as no recorder renews it.
-		notes.PutRecorded(ctx, marks.Recorded{
+		notes.PutRecorded(ctx, coord.Recorded{
 			Timeline: line, Highest: last, Through: last, Time: now.Add(14 * time.Minute),
 		}),
-		notes.PutVerification(ctx, marks.Verification{ID: newest, Level: marks.LevelDeep, OK: true, At: now}),
-		notes.PutDrill(ctx, marks.Drill{At: now, Host: "m1", OK: true, Snapshot: newest}))...)
+		notes.PutVerification(ctx, coord.Verification{ID: newest, Level: coord.LevelDeep, OK: true, At: now}),
+		notes.PutDrill(ctx, coord.Drill{At: now, Host: "m1", OK: true, Snapshot: newest}))...)
 }

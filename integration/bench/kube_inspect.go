@@ -9,9 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
-	"etcd-steward/restore/kube/kubetest"
 )
 
 const inspectedObjects, inspectedRevisions = 100_000, 1_000_000

@@ -8,9 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/integration/lab"
 )
 
@@ -58,7 +56,7 @@ func (r *rig) multiply() error {
 	if err != nil {
 		return err
 	}
-	var m manifest.Manifest
+	var m object.Manifest
 	if err := json.Unmarshal(doc, &m); err != nil {
 		return err
 	}
@@ -66,7 +64,7 @@ func (r *rig) multiply() error {
 	for i := 1; i < listObjects/2; i++ {
 		m.ID = object.NewSnapshotID(time.Now().Add(-time.Duration(i) * time.Hour))
 		m.Object.Key = object.DataKey(m.Timeline, m.Database.Revision, m.ID, false)
-		doc, err := sealed.Seal("snapshot", 1, &m)
+		doc, err := object.Seal("snapshot", 1, &m)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"etcd-steward/backup/changes/watch"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -156,7 +156,7 @@ func bareWatch(endpoint string, from object.Revision) error {
 	if err != nil {
 		return err
 	}
-	s, err := watch.Open(context.Background(), conn, watch.Options{From: from, Whole: 16 << 20})
+	s, err := recorder.OpenWatch(context.Background(), conn, recorder.WatchOptions{From: from, Whole: 16 << 20})
 	for first := true; err == nil; first = false {
 		if _, err = s.Next(); first {
 			fmt.Println("watching")

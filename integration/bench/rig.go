@@ -13,7 +13,6 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
@@ -139,7 +138,7 @@ func (b *bench) remove(path string) {
 
 // policy signs as steward does in the rig: a restore refuses a change log that nobody has signed.
 func (r *rig) policy() (*trust.Policy, error) {
-	own, err := keyfile.LoadOrCreate(filepath.Join(r.dir, "signing-key"))
+	own, err := trust.LoadOrCreateSigner(filepath.Join(r.dir, "signing-key"))
 	if err != nil {
 		return nil, err
 	}

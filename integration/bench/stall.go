@@ -14,14 +14,14 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/recordtest"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 
@@ -104,7 +104,7 @@ func (r *rig) startProver(b *bench) *recordtest.Recorder {
 	if err = errors.Join(err, keyErr); err != nil {
 		b.Fatalf("%v", err)
 	}
-	rec, err := recordtest.Start(record.Options{
+	rec, err := recordtest.Start(recorder.Options{
 		Repo: rp, Recipients: to, SpoolDir: b.TempDir(),
 		Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: r.etcd.Endpoints()}},
 	})

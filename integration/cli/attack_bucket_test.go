@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
@@ -46,7 +46,7 @@ var verifyAll = []string{"backup", "verify", "--all", "--identity", "/root/ident
 // replayMark stores a mark that m1's recorder signed an hour ago. It hides nothing.
 func (b *besieged) replayMark() {
 	b.t.Helper()
-	err := b.repoAs(b.signer).Marks().PutRecorded(b.t.Context(), marks.Recorded{
+	err := b.repoAs(b.signer).Marks().PutRecorded(b.t.Context(), coord.Recorded{
 		Timeline: b.line, Highest: 4, Through: 4, Time: time.Now().Add(-time.Hour).UTC(), Host: "m1",
 		Steward: "v1",
 	})
@@ -89,15 +89,15 @@ func (b *besieged) masterTurns(real object.Segment) {
 	id := newID(time.Hour)
 	b.forge(id, b.line, real.Last)
 	segment := b.segmentLike(real)
-	err := b.evil.Marks().PutRecorded(b.t.Context(), marks.Recorded{
+	err := b.evil.Marks().PutRecorded(b.t.Context(), coord.Recorded{
 		Timeline: b.line, Highest: 40, Through: 40, Time: time.Now().UTC(), Host: "m1", Steward: "v1",
 	})
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	claims := []string{
-		b.claim(marks.Verification{ID: id, Level: marks.LevelDeep, OK: true}),
-		b.claim(marks.Verification{ID: b.real[1], Level: marks.LevelDeep, Problem: "it is damaged"}),
+		b.claim(coord.Verification{ID: id, Level: coord.LevelDeep, OK: true}),
+		b.claim(coord.Verification{ID: b.real[1], Level: coord.LevelDeep, Problem: "it is damaged"}),
 	}
 
 	text := b.types(b.desk, "credentials", 0, "backup", "list", "--all", "-o", "wide")

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -115,7 +114,7 @@ func (b *besieged) overwrite(key string, body []byte) func() (revert func()) {
 func (b *besieged) forgeKit() {
 	b.t.Helper()
 	b.run(0, b.master, "backup", "kit")
-	real, err := kits.Of(b.repoAs(b.signer).Documents()).Find(b.t.Context(), "m1", "")
+	real, err := kit.StoreOf(b.repoAs(b.signer).Documents()).Find(b.t.Context(), "m1", "")
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -126,7 +125,7 @@ func (b *besieged) forgeKit() {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	forged, _, err := kits.Of(b.evil.Documents()).Put(b.t.Context(), "m1", archive, b.recipients(),
+	forged, _, err := kit.StoreOf(b.evil.Documents()).Put(b.t.Context(), "m1", archive, b.recipients(),
 		time.Now())
 	if err != nil {
 		b.t.Fatal(err)

@@ -17,16 +17,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/probe"
@@ -81,7 +79,7 @@ func besiege(f *fleet) *besieged {
 func (b *besieged) pinRogue() {
 	b.t.Helper()
 	path := filepath.Join(b.t.TempDir(), "key")
-	operator, err := keyfile.LoadOrCreate(path)
+	operator, err := trust.LoadOrCreateSigner(path)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -100,7 +98,7 @@ func (b *besieged) pinRogue() {
 func giveKey(t *testing.T, m *machines.Machine) *trust.Signer {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
-	signer, err := keyfile.LoadOrCreate(path)
+	signer, err := trust.LoadOrCreateSigner(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +141,7 @@ clusters:
 
 func keyOf(t *testing.T) *trust.Signer {
 	t.Helper()
-	s, err := keyfile.LoadOrCreate(filepath.Join(t.TempDir(), "key"))
+	s, err := trust.LoadOrCreateSigner(filepath.Join(t.TempDir(), "key"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,17 +192,17 @@ func (b *besieged) forge(id object.SnapshotID, line object.Timeline, rev object.
 	data := bytes.Repeat([]byte("x"), 400)
 	src := sourceOf(data)
 	sum := object.SHA256(src.SHA256)
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: id, Cluster: "main", Timeline: line,
-		Database: manifest.Database{Revision: rev, Keys: 7, Size: 512, SHA256: sum},
-		Source: manifest.Source{
+		Database: object.Database{Revision: rev, Keys: 7, Size: 512, SHA256: sum},
+		Source: object.Source{
 			EtcdVersion: "3.6.16", MemberID: "1", Quorum: true, RaftTerm: 9,
 			Host: "m1",
 		},
-		Object: manifest.Object{
+		Object: object.DataObject{
 			Key: object.DataKey(line, rev, id, true), Size: 400, SHA256: sum,
 			Recipients: []string{"age1evil"},
-			BlockSize:  1 << 20, Blocks: []manifest.Block{{Size: 200, SHA256: sum}},
+			BlockSize:  1 << 20, Blocks: []object.Block{{Size: 200, SHA256: sum}},
 		},
 	}
 	err := b.evil.PutData(b.t.Context(), m, src)
@@ -218,7 +216,7 @@ func (b *besieged) forge(id object.SnapshotID, line object.Timeline, rev object.
 }
 
 // claim stores the result of a verification that never took place, and returns its key.
-func (b *besieged) claim(v marks.Verification) string {
+func (b *besieged) claim(v coord.Verification) string {
 	b.t.Helper()
 	v.At, v.Host = time.Now(), "m1"
 	if err := b.evil.Marks().PutVerification(b.t.Context(), v); err != nil {
@@ -241,11 +239,11 @@ func (b *besieged) putAs(key string, body []byte) string {
 func (b *besieged) forgedSegment(s object.Segment) []byte {
 	b.t.Helper()
 	var obj bytes.Buffer
-	w, err := changes.NewSealWriter(&obj, b.recipients())
+	w, err := changelog.NewSealWriter(&obj, b.recipients())
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	enc, err := changes.NewEncoder(w, changes.Header{
+	enc, err := changelog.NewEncoder(w, changelog.Header{
 		ClusterID: s.Timeline.Cluster, Timeline: s.Timeline, First: s.First, Last: s.Last,
 		Events: int64(s.Last - s.First + 1), EtcdVersion: "3.6.16", Host: "m1", Created: time.Now().UTC(),
 	})
@@ -257,7 +255,7 @@ func (b *besieged) forgedSegment(s object.Segment) []byte {
 		kv.CreateRevision, kv.ModRevision, kv.Version = rev, rev, 1
 		ev := revision.Record{Revision: object.Revision(rev)}
 		if ev.Value, err = proto.Marshal(&kv); err == nil {
-			err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})
+			err = enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: ev})
 		}
 	}
 	if err = errors.Join(err, enc.Close(), w.Close()); err != nil {

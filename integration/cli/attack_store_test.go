@@ -11,9 +11,8 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lab"
@@ -56,10 +55,10 @@ var storeAttacks = []struct {
 		return b.putAs("repository.json", []byte("{}"))
 	}, says{"list": "KEY", "restore": "KEY", "verify": "KEY", "prune": "KEY", "create": "KEY"}},
 	{"verifications that nobody made", func(b *besieged, real object.Segment) string {
-		b.claim(marks.Verification{ID: b.real[1], Level: marks.LevelDeep, Problem: "it is damaged"})
+		b.claim(coord.Verification{ID: b.real[1], Level: coord.LevelDeep, Problem: "it is damaged"})
 		id := newID(time.Hour)
 		b.forge(id, b.line, real.Last)
-		return b.claim(marks.Verification{ID: id, Level: marks.LevelDeep, OK: true})
+		return b.claim(coord.Verification{ID: id, Level: coord.LevelDeep, OK: true})
 	}, says{"list": "ignored KEY: no trusted host has signed it"}},
 }
 
@@ -142,7 +141,7 @@ func (b *besieged) trusted() []verify.Backup {
 // hideDeadRecorder stores the marks of a running recorder.
 func (b *besieged) hideDeadRecorder() {
 	b.t.Helper()
-	doc, err := sealed.Seal("recorded", 1, marks.Recorded{
+	doc, err := object.Seal("recorded", 1, coord.Recorded{
 		Timeline: b.line, Highest: 5, Through: 5, Time: time.Now().Add(6 * time.Hour).UTC(),
 		Host: "m1", Steward: "v1",
 	})

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
 )
 
@@ -103,11 +103,11 @@ func TestAttackedPlan(t *testing.T) {
 		}
 		return nil
 	})
-	if err := sealed.Unseal("plan-state", 2, b.get(key), &state); err != nil {
+	if err := object.Unseal("plan-state", 2, b.get(key), &state); err != nil {
 		t.Fatal(err)
 	}
 	now := time.Now().UTC().Format(time.RFC3339)
-	edits := map[string]any{"etcd": "etcd", "edits": []setup.Edit{
+	edits := map[string]any{"etcd": "etcd", "edits": []control.Edit{
 		{Path: "/etc/shadow", Kept: "/srv/precious/file", Tag: id},
 		{Path: "/etc/profile.d/evil.sh", Kept: "/srv/precious/file", Tag: id},
 		{Path: "/usr/sbin/ip", New: true, Tag: id},
@@ -130,7 +130,7 @@ func TestAttackedPlan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forged, err := sealed.Seal("plan-state", 2, json.RawMessage(body))
+	forged, err := object.Seal("plan-state", 2, json.RawMessage(body))
 	if err != nil {
 		t.Fatal(err)
 	}

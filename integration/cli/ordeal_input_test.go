@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/plan"
@@ -210,10 +210,10 @@ func (o *ordeal) resealed(key string, doc []byte, format int, from, to string) [
 	o.t.Helper()
 	kind := plan.DocumentKind(key[len("coordination/plans/"):])
 	var body json.RawMessage
-	if err := sealed.Unseal(kind, 2, doc, &body); err != nil || !bytes.Contains(body, []byte(from)) {
+	if err := object.Unseal(kind, 2, doc, &body); err != nil || !bytes.Contains(body, []byte(from)) {
 		o.t.Fatalf("%s has no %q: %s, %v", key, from, body, err)
 	}
-	doc, err := sealed.Seal(kind, format, json.RawMessage(bytes.Replace(body, []byte(from), []byte(to), 1)))
+	doc, err := object.Seal(kind, format, json.RawMessage(bytes.Replace(body, []byte(from), []byte(to), 1)))
 	if err != nil {
 		o.t.Fatal(err)
 	}

@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/cluster"

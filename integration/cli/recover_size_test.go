@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -82,9 +82,9 @@ func (d *desk) joinsWhereTold() {
 func (d *desk) loseAllAfter(r *synthetic.Repository) {
 	t := d.t
 	identity := strings.TrimSpace(string(forge.Must(os.ReadFile(r.IdentityFile()))))
-	var members []manifest.ClusterMember
+	var members []object.ClusterMember
 	for _, m := range d.c.Members {
-		members = append(members, manifest.ClusterMember{
+		members = append(members, object.ClusterMember{
 			Name: m.MemberName, PeerURLs: []string{m.PeerURL}, ClientURLs: []string{m.Endpoint},
 		})
 		m.Must(t, "sed", "-i", fmt.Sprintf("s/%s/%s/", d.identity.Recipient(), r.Recipient), "/etc/steward/steward.yaml")

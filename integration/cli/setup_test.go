@@ -15,7 +15,7 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/integration/manual"
-	"etcd-steward/internal/typedcode"
+	"etcd-steward/internal/input"
 )
 
 // setupBlock returns the commands of a block of docs/reference/setup.md.
@@ -206,7 +206,7 @@ func refuseToJoin(t *testing.T, m *machines.Machine, env, join string) {
 	wantShell(t, m, 4, "already set up(.|\n)*--join", env+"steward setup --store $STORE --no-encryption"+keys)
 	wantShell(t, m, 2, "typo in the join code", "cut -c2- /root/join-code | "+join+" --code-file -"+keys)
 	wantShell(t, m, 4, "not signed for this join code",
-		"echo "+typedcode.Grouped(typedcode.New())+" | "+join+" --code-file -"+keys)
+		"echo "+input.GroupCode(input.NewCode())+" | "+join+" --code-file -"+keys)
 	join += " --code-file /root/join-code"
 	wantShell(t, m, 1, "--s3-keys-file", "AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=typo "+join+" --yes")
 	wantShell(t, m, 1, "unreachable", join+keys+" --s3-endpoint https://127.0.0.1:1")

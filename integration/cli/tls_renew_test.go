@@ -13,14 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/membership/pki/cadir"
+	"etcd-steward/membership/pki"
 )
 
 const pagesToken = "0123456789abcdef"
@@ -150,7 +150,7 @@ func (r *renewingMaster) renewsByTimer(validity time.Duration) {
 
 // leaveDays replaces all pairs with one that is due.
 func (r *renewingMaster) leaveDays(days time.Duration) {
-	ca, err := cadir.Load(r.c.CA.File, cadir.Options{Key: "-", Stdin: strings.NewReader(r.c.CA.KeyPEM(r.t))})
+	ca, err := pki.LoadCA(r.c.CA.File, pki.KeyOptions{Key: "-", Stdin: strings.NewReader(r.c.CA.KeyPEM(r.t))})
 	r.must(err)
 	c := forge.New("renewable", &forge.Cert{Certificate: ca.Cert, Key: ca.Key},
 		forge.For(r.m.IP, "127.0.0.1"), forge.Days(-100, days))

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
-	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/backup/trust"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 
@@ -96,9 +96,9 @@ func TestGuessesBesidePrevious(t *testing.T) {
 
 // setImportedDates replaces the stored dates of the imported files.
 func (s site) setImportedDates(t *testing.T, dateOf func(name string) time.Time) {
-	signer := forge.Must(keyfile.LoadOrCreate(s.dir + "/daemon/signing-key"))
+	signer := forge.Must(trust.LoadOrCreateSigner(s.dir + "/daemon/signing-key"))
 	r := s.openRepository(t).Trusting(repotest.Host{Signer: signer}.Policy())
-	archive := forge.Must(lineage.ReadArchive(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
+	archive := forge.Must(timeline.ReadArchive(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
 	for _, file := range slices.Clone(archive.Files) {
 		file.Time = dateOf(file.Name)
 		file.Basis = file.InferBasis()

@@ -47,7 +47,7 @@ func (v value) object() types.Object {
 }
 
 // A flow traces values of type any back to their concrete types. Most documents reach the JSON encoder as
-// such a value, through helpers like sealed.Seal.
+// such a value, through helpers like object.Seal.
 type flow struct {
 	// encoded has the arguments of all calls that encode JSON.
 	encoded []value

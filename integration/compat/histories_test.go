@@ -18,9 +18,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/summary"
 	"etcd-steward/internal/fail"
 )
 
@@ -169,12 +168,12 @@ func (s site) checkAgeing(t *testing.T, l life) {
 	for _, days := range []int{0, 8, 31, 4000} {
 		time.Sleep(time.Until(l.Ended.AddDate(0, 0, days)))
 		r := s.openRepository(t)
-		if n := summary.Read(t.Context(), r.Documents()).Runs.Count(); (n > 500) != (days == 0) {
+		if n := repo.ReadSummary(t.Context(), r.Documents()).Runs.Count(); (n > 500) != (days == 0) {
 			t.Errorf("day %d: the summary stands for %d segments", days, n)
 		}
 		c, err := repo.BackupCatalog(t.Context(), r)
 		check(t, err)
-		h, err := lineage.Read(t.Context(), r, c)
+		h, err := timeline.ReadHistory(t.Context(), r, c)
 		check(t, err)
 		if got, _ := h.Default(); got != l.Accepted.Timeline {
 			t.Errorf("day %d: the default is %s, want %s", days, got, l.Accepted.Timeline)

@@ -14,13 +14,13 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/fail"
 )
 
@@ -124,17 +124,17 @@ func TestNotes(t *testing.T) {
 
 func (s site) checkNotes(t *testing.T, want noted) {
 	r := s.openRepository(t)
-	history := forge.Must(lineage.Read(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
-	timeline, _ := history.Default()
-	doubts := forge.Must(history.Doubts(t.Context(), timeline))
+	history := forge.Must(timeline.ReadHistory(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
+	current, _ := history.Default()
+	doubts := forge.Must(history.Doubts(t.Context(), current))
 	if len(doubts) != 1 || doubts[0].Revision != want.Doubted {
 		t.Errorf("the doubts are %v, want one at revision %d", doubts, want.Doubted)
 	}
-	isStray := func(b lineage.Break) bool { return b.After.Timeline.Cluster == want.Stray.ID }
+	isStray := func(b timeline.Break) bool { return b.After.Timeline.Cluster == want.Stray.ID }
 	if !slices.ContainsFunc(history.Open(), isStray) {
 		t.Errorf("the open breaks are %v, want one of cluster %s", history.Open(), want.Stray.ID)
 	}
-	cause := history.Cause(lineage.Cluster{ID: want.Restored.ID, Revision: want.Restored.Revision})
+	cause := history.Cause(timeline.Cluster{ID: want.Restored.ID, Revision: want.Restored.Revision})
 	if cause != "" {
 		t.Errorf("the restored cluster is a break: %s", cause)
 	}
@@ -156,7 +156,7 @@ func (s site) checkProgress(t *testing.T, want noted) {
 	emptied := forge.Must(repo.Open(t.Context(), movedStore{open(t.TempDir()), want.Source}, "main"))
 	copied := forge.Must(repo.Open(t.Context(), open(s.dir+"/copy"), "main"))
 	for _, recent := range []bool{false, true} {
-		listed := len(forge.Must(replica.Compare(t.Context(), emptied, copied, recent)).There.Backups())
+		listed := len(forge.Must(copies.Compare(t.Context(), emptied, copied, recent)).There.Backups())
 		if (listed == 0) != recent {
 			t.Errorf("%d backups of the copy are listed (only recent ones: %t)", listed, recent)
 		}

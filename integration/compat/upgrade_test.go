@@ -10,8 +10,8 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 )
 

@@ -18,17 +18,17 @@ import (
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 )
 
-// Host is a machine whose files are below Root. It implements [setup.Services].
+// Host is a machine whose files are below Root. It implements [control.Services].
 type Host struct {
 	Root    string
 	Etcd    string            // the program
 	Instead map[string]string // settings that etcd gets although the files say otherwise
 }
 
-var _ setup.Services = Host{}
+var _ control.Services = Host{}
 
 // New makes a machine whose etcd.service has the given environment file. It ends with the test.
 func New(t testing.TB, name, etcd, env string) Host {
@@ -82,8 +82,8 @@ func (h Host) Env(t testing.TB) string {
 }
 
 // Control returns the control of the machine as it is now.
-func (h Host) Control() *setup.Control {
-	return &setup.Control{Machine: host.Detect(h.Root), Services: h, Patience: time.Minute}
+func (h Host) Control() *control.Control {
+	return &control.Control{Machine: host.Detect(h.Root), Services: h, Patience: time.Minute}
 }
 
 func (h Host) pidFile() string { return filepath.Join(h.Root, "etcd.pid") }
@@ -131,17 +131,17 @@ func (h Host) awaitJob() (*os.File, error) {
 	return lock, nil
 }
 
-// Do implements setup.Services.
-func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
+// Do implements control.Services.
+func (h Host) Do(_ context.Context, verb control.Verb, _ string) error {
 	lock, err := h.awaitJob()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }()
-	if verb == setup.VerbStop {
+	if verb == control.VerbStop {
 		return h.stop()
 	}
-	if h.PID() != 0 && verb != setup.VerbRestart {
+	if h.PID() != 0 && verb != control.VerbRestart {
 		return nil
 	}
 	m := host.Detect(h.Root)
@@ -175,7 +175,7 @@ func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
 		return err
 	}
 	go func() { _ = cmd.Wait() }()
-	if verb == setup.VerbRestart {
+	if verb == control.VerbRestart {
 		return nil
 	}
 	_ = lock.Close()
@@ -197,18 +197,18 @@ func (h Host) stop() error {
 	return nil
 }
 
-// Enable implements setup.Services.
+// Enable implements control.Services.
 func (h Host) Enable(context.Context, string, bool) error { return nil }
 
-// Unmask implements setup.Services.
+// Unmask implements control.Services.
 func (h Host) Unmask(context.Context, string) error { return nil }
 
-// Reload implements setup.Services.
+// Reload implements control.Services.
 func (h Host) Reload(context.Context) error { return nil }
 
-// State implements setup.Services.
-func (h Host) State(context.Context, string) (setup.State, error) {
-	st := setup.State{Load: "loaded", Active: "inactive", PID: h.PID()}
+// State implements control.Services.
+func (h Host) State(context.Context, string) (control.UnitState, error) {
+	st := control.UnitState{Load: "loaded", Active: "inactive", PID: h.PID()}
 	if st.PID != 0 {
 		st.Active = "active"
 	}

@@ -8,24 +8,24 @@ import (
 
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/vitals/canary"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/vitals"
 )
 
 const canaryControllers = incidentsHome + "replicationcontrollers"
 
-func canarySet(r *rig, kubeconfig string) *canary.Set {
+func canarySet(r *rig, kubeconfig string) *vitals.CanarySet {
 	client, err := api.Connect(api.Options{Kubeconfig: kubeconfig})
 	must(r.t, err)
-	return canary.NewSet(client, "")
+	return vitals.NewCanarySet(client, "")
 }
 
 // canaryAwait checks until a finding matches. Unless that is what it waits for, no canary may pass.
-func canaryAwait(r *rig, s *canary.Set, want sight) {
+func canaryAwait(r *rig, s *vitals.CanarySet, want sight) {
 	r.t.Helper()
 	controlplane.Eventually(r.t, fmt.Sprint(want), func() error {
 		got := s.Check(r.t.Context(), &api.Discovery{})
-		if want.state != finding.OK && got[0].State == finding.OK {
+		if want.state != converge.OK && got[0].State == converge.OK {
 			r.t.Fatalf("false green: %v", got)
 		}
 		if !slices.ContainsFunc(got, want.matches) {
@@ -39,7 +39,7 @@ func incidentsCanaries(t *testing.T, r *rig) {
 	// Answered leftovers have every name but the first, which belongs to a user's object.
 	const marked = "steward-canary: killed"
 	labels := map[string]string{"copied-label": marked}
-	for _, name := range canary.Names() {
+	for _, name := range vitals.CanaryNames() {
 		labels[name] = marked
 	}
 	labels["steward-canary-0"] = ""
@@ -51,7 +51,7 @@ spec: {replicas: 0, template: {metadata: {labels: {a: b}}, spec: {containers: [{
 	}
 	r.ControllerManager.Kill()
 	first, second := canarySet(r, r.Kubeconfig), canarySet(r, r.Kubeconfig)
-	unanswered := sight{canary.CheckController, blocking, finding.ControllerManager, "has not observed"}
+	unanswered := sight{vitals.CheckCanaryController, blocking, converge.ControllerManager, "has not observed"}
 	canaryAwait(r, first, unanswered)
 	canaryAwait(r, second, unanswered)
 
@@ -68,11 +68,11 @@ spec: {replicas: 0, template: {metadata: {labels: {a: b}}, spec: {containers: [{
 	}
 	canaryAwait(r, first, unanswered)
 	r.ControllerManager.Start(t)
-	canaryAwait(r, first, sight{canary.CheckNamespace, finding.OK, "", ""})
+	canaryAwait(r, first, sight{vitals.CheckCanaryNamespace, converge.OK, "", ""})
 	must(t, first.Close(t.Context()))
 
 	canaryAwait(r, canarySet(r, r.ServiceAccountKubeconfig(t, "default", "default")),
-		sight{canary.CheckController, finding.NotChecked, "", "create replicationcontrollers"})
+		sight{vitals.CheckCanaryController, converge.NotChecked, "", "create replicationcontrollers"})
 
 	const quota = incidentsHome + "resourcequotas"
 	r.Create(t, quota, "{metadata: {name: none}, spec: {hard: {replicationcontrollers: 0}}}")
@@ -81,7 +81,7 @@ spec: {replicas: 0, template: {metadata: {labels: {a: b}}, spec: {containers: [{
 		s := canarySet(r, r.Kubeconfig)
 		got := s.Check(t.Context(), &api.Discovery{Stale: []string{"metrics.k8s.io/v1beta1"}})
 		must(t, s.Close(t.Context()))
-		if got[0].State != finding.Note || got[1].State != finding.Note {
+		if got[0].State != converge.Note || got[1].State != converge.Note {
 			return fmt.Errorf("got %v", got)
 		}
 		return nil

@@ -11,7 +11,7 @@ import (
 
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/verify"
 )
 
@@ -192,16 +192,16 @@ func drillMoveOn(r *rig, labeled map[string]string) {
 // One run follows the control plane from etcd alone to the verdict. The controllers keep their old leases.
 func drillAbsences(t *testing.T, r *rig) {
 	w := watchVerify(r, "--wait=10m")
-	w.await(sight{"api-server-ready", blocking, finding.APIServer, "does not answer"})
+	w.await(sight{"api-server-ready", blocking, converge.APIServer, "does not answer"})
 	r.StartAPIServers(t)
 	r.Kubelets.Start(t)
-	w.await(sight{"controller-manager-lease", blocking, finding.ControllerManager, "before the restore"},
-		sight{"converged", finding.Failed, finding.ControllerManager, "deployments.apps/shrinking"},
-		sight{"converged", finding.Failed, finding.ControllerManager, "3 wanted, 5 created"})
+	w.await(sight{"controller-manager-lease", blocking, converge.ControllerManager, "before the restore"},
+		sight{"converged", converge.Failed, converge.ControllerManager, "deployments.apps/shrinking"},
+		sight{"converged", converge.Failed, converge.ControllerManager, "3 wanted, 5 created"})
 	r.ControllerManager.Launch(t)
-	w.await(sight{"scheduler-lease", finding.Failed, finding.Scheduler, "before the restore"},
-		sight{"converged", finding.Failed, finding.Scheduler, "deployments.apps/growing"},
-		sight{"converged", finding.Failed, finding.Scheduler, "Pending with no node and no conditions"})
+	w.await(sight{"scheduler-lease", converge.Failed, converge.Scheduler, "before the restore"},
+		sight{"converged", converge.Failed, converge.Scheduler, "deployments.apps/growing"},
+		sight{"converged", converge.Failed, converge.Scheduler, "Pending with no node and no conditions"})
 	r.Scheduler.Start(t)
 	w.green(sight{"pods-kept", "", "", "kept UID and restart count, 0 did not"})
 }
@@ -254,7 +254,7 @@ func drillTypeNext(r *rig, w *verifyWatch, s sight) {
 func drillDefinitionDeleted(t *testing.T, r *rig) {
 	r.Delete(t, drillDefinitions+"widgets.example.com")
 	r.AwaitGone(t, drillDefinitions+"widgets.example.com")
-	drillTypeNext(r, watchVerify(r), sight{"type-not-served", finding.Failed, "", "widgets.example.com"})
+	drillTypeNext(r, watchVerify(r), sight{"type-not-served", converge.Failed, "", "widgets.example.com"})
 	r.AwaitField(t, drillWidget, "spec.size", 1)
 }
 
@@ -268,15 +268,15 @@ func drillWorkers(t *testing.T, r *rig) {
 	r.Patch(t, drillHome+"pods/db-1/status", "status: {containerStatuses: "+
 		"[{name: c, image: v1, ready: true, restartCount: 1, state: {running: {}}}]}")
 	w := watchVerify(r, "--wait=10m")
-	w.await(sight{"kubelet-version", finding.Failed, finding.Kubelet, "node-0 : kubelet v1.99.0 is newer"},
-		sight{"kubelet-version", finding.Failed, finding.Kubelet, "node-1 : kubelet v1.20.0 is over 3 minor"})
+	w.await(sight{"kubelet-version", converge.Failed, converge.Kubelet, "node-0 : kubelet v1.99.0 is newer"},
+		sight{"kubelet-version", converge.Failed, converge.Kubelet, "node-1 : kubelet v1.20.0 is over 3 minor"})
 	r.KillAPIServers()
-	w.await(sight{"api-server-ready", blocking, finding.APIServer, "does not answer"})
+	w.await(sight{"api-server-ready", blocking, converge.APIServer, "does not answer"})
 	r.StartAPIServers(t)
 	for _, node := range r.Kubelets.Nodes {
 		setVersion(node, "v"+lab.KubernetesVersion()+".0")
 	}
-	w.green(sight{"pods-kept", finding.Note, "", "2 did not"},
+	w.green(sight{"pods-kept", converge.Note, "", "2 did not"},
 		sight{"pods-kept", "", "", "db-0 -n default: new UID"},
 		sight{"pods-kept", "", "", "db-1 -n default: restart count 1, was 0"})
 	var result verify.Result
@@ -295,13 +295,13 @@ func drillWorkers(t *testing.T, r *rig) {
 func drillHeartbeat(t *testing.T, r *rig) {
 	r.Kubelets.Start(t, "node-1")
 	w := watchVerify(r, "--wait=10m")
-	w.await(sight{"node-heartbeat", finding.Failed, finding.Kubelet, "node-1 sudo systemctl restart kubelet"},
-		sight{"converged", finding.Failed, finding.Kubelet, "node-1: the kubelet sends no heartbeat"})
+	w.await(sight{"node-heartbeat", converge.Failed, converge.Kubelet, "node-1 sudo systemctl restart kubelet"},
+		sight{"converged", converge.Failed, converge.Kubelet, "node-1: the kubelet sends no heartbeat"})
 	r.Kubectl(t, "drain", "node-1", "--grace-period=1", "--skip-wait-for-delete-timeout=1")
-	w.await(sight{"object-changed", finding.Failed, "", "nodes/node-1"})
+	w.await(sight{"object-changed", converge.Failed, "", "nodes/node-1"})
 	r.Kubectl(t, "uncordon", "node-1")
 	r.Kubelets.Start(t)
-	w.green(sight{"node-heartbeat", finding.OK, "", "2 nodes"})
+	w.green(sight{"node-heartbeat", converge.OK, "", "2 nodes"})
 	for name, replicas := range map[string]int{"shrunk": 5, "db": 2} {
 		if err := drillCheckPods(r, name, replicas, "v1"); err != nil {
 			t.Error(err)

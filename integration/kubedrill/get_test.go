@@ -17,13 +17,12 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/inspect"
-	"etcd-steward/restore/kube/kubetest"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/history"
 )
 
 //go:embed testdata/get.yaml
@@ -72,7 +71,7 @@ func getDiscovery(t *testing.T, r *rig) map[string]metav1.APIResource {
 	apis := r.Await(t, "/apis", func(o *controlplane.Object) bool {
 		return strings.Contains(controlplane.Field(o, "groups"), "example.com/v1")
 	})
-	for _, group := range tree.Map(apis.Object).Items("groups") {
+	for _, group := range kube.Map(apis.Object).Items("groups") {
 		if group.Text("name") != "events.k8s.io" { // a second view of the core group's events
 			paths = append(paths, "/apis/"+group.Text("preferredVersion.groupVersion"))
 		}
@@ -112,10 +111,10 @@ func getTypes(t *testing.T, served map[string]metav1.APIResource) {
 
 // getEveryObject wants exactly the objects that the API server lists at the same revision, field by field.
 func getEveryObject(t *testing.T, r *rig, served map[string]metav1.APIResource) {
-	id := func(o tree.Map) string {
+	id := func(o kube.Map) string {
 		return o.Text("kind") + " " + o.Text("metadata.namespace") + "/" + o.Text("metadata.name")
 	}
-	revision, want := r.mark(), map[string]tree.Map{}
+	revision, want := r.mark(), map[string]kube.Map{}
 	query := fmt.Sprint("?resourceVersionMatch=Exact&resourceVersion=", revision)
 	for path, s := range served {
 		for _, o := range r.List(t, path+query) {
@@ -127,7 +126,7 @@ func getEveryObject(t *testing.T, r *rig, served map[string]metav1.APIResource) 
 	for _, format := range []string{"json", "yaml"} {
 		stdout, stderr, exit := r.steward("kube", "get", "-A", "--show-managed-fields", "-o", format,
 			"--encryption-config", r.EncryptionFile, toRevision(revision))
-		items := tree.Map(getParsed[map[string]any](t, stdout)).Items("items")
+		items := kube.Map(getParsed[map[string]any](t, stdout)).Items("items")
 		if exit != 0 || strings.Contains(stderr, "warning") || len(items) != len(want) || len(want) < 200 {
 			t.Errorf("%s: exit code %d, %d objects, want %d\n%s", format, exit, len(items), len(want), stderr)
 		}
@@ -211,14 +210,14 @@ func getCensus(t *testing.T, r *rig) {
 	revision := r.mark()
 	all, err := r.KV.Get(t.Context(), r.Key("")+"/", clientv3.WithPrefix(), clientv3.WithRev(revision))
 	must(t, err)
-	want, largest := inspect.Amount{Objects: all.Count}, inspect.LargeKey{}
+	want, largest := history.Amount{Objects: all.Count}, history.LargeKey{}
 	for _, kv := range all.Kvs {
 		size := int64(len(kv.Value))
 		if want.Bytes += size; size > largest.Bytes {
-			largest = inspect.LargeKey{Key: string(kv.Key), Bytes: size}
+			largest = history.LargeKey{Key: string(kv.Key), Bytes: size}
 		}
 	}
-	got := getParsed[inspect.Census](t, diffRun(r, 0, "census -o json %s", toRevision(revision)).raw)
+	got := getParsed[history.Census](t, diffRun(r, 0, "census -o json %s", toRevision(revision)).raw)
 	if got.Prefix != "/k8s/one" || got.Total != want || got.Largest[0] != largest || len(got.Problems) > 0 {
 		t.Errorf("got %+v, want %+v and %+v", got, want, largest)
 	}

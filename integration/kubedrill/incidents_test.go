@@ -20,10 +20,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/integration/repotest"
+	"etcd-steward/restore/kube/converge"
 )
 
 var (
@@ -67,13 +67,13 @@ func TestIncidents(t *testing.T) {
 
 func incidentsNone(t *testing.T, r *rig) {
 	watchVerify(r, "--pod-canary=pause").green(
-		sight{"converged", finding.Note, finding.Scheduler, "never-fitted"},
-		sight{"canary-pod", finding.OK, "", "node-0"},
-		sight{"canary-namespace", finding.OK, "", ""},
-		sight{"service-account-token", finding.OK, "", ""},
-		sight{"webhook", finding.OK, "", ""},
-		sight{"node-heartbeat", finding.OK, "", "2 nodes"},
-		sight{"kubelet-pods", finding.Note, "", "cannot be ruled out on 2 nodes"},
+		sight{"converged", converge.Note, converge.Scheduler, "never-fitted"},
+		sight{"canary-pod", converge.OK, "", "node-0"},
+		sight{"canary-namespace", converge.OK, "", ""},
+		sight{"service-account-token", converge.OK, "", ""},
+		sight{"webhook", converge.OK, "", ""},
+		sight{"node-heartbeat", converge.OK, "", "2 nodes"},
+		sight{"kubelet-pods", converge.Note, "", "cannot be ruled out on 2 nodes"},
 	)
 	if left := r.List(t, incidentsHome+"pods?labelSelector=steward-canary"); len(left) > 0 {
 		t.Errorf("canary pods are left: %v", left)
@@ -112,34 +112,34 @@ func incidentsFixed(t *testing.T, r *rig) {
 			t.Errorf("the next command of %+v does not show %q:\n%s", s, want, out)
 		}
 	}
-	w.await(sight{"node-heartbeat", blocking, finding.Kubelet, "old-name"})
-	shows(sight{"api-service", blocking, finding.Controller, "ServiceNotFound"}, "deleted")
+	w.await(sight{"node-heartbeat", blocking, converge.Kubelet, "old-name"})
+	shows(sight{"api-service", blocking, converge.Controller, "ServiceNotFound"}, "deleted")
 	r.Delete(t, "/api/v1/namespaces/stuck")
-	shows(sight{"webhook", finding.Failed, finding.Webhook, "never-hit.example.com"}, "deleted")
-	shows(sight{"volume", finding.Failed, finding.Storage, "attached to node scrapped"}, "deleted")
-	shows(sight{"volume", finding.Failed, finding.Storage, "its data is on node scrapped"}, "scrapped")
+	shows(sight{"webhook", converge.Failed, converge.Webhook, "never-hit.example.com"}, "deleted")
+	shows(sight{"volume", converge.Failed, converge.Storage, "attached to node scrapped"}, "deleted")
+	shows(sight{"volume", converge.Failed, converge.Storage, "its data is on node scrapped"}, "scrapped")
 	r.Delete(t, "/api/v1/persistentvolumes/local")
-	shows(sight{"converged", finding.Failed, finding.Scheduler, "FailedScheduling: 0/"}, "disk=fast")
+	shows(sight{"converged", converge.Failed, converge.Scheduler, "FailedScheduling: 0/"}, "disk=fast")
 	r.Patch(t, "/apis/apps/v1/namespaces/default/deployments/picky",
 		"spec: {template: {spec: {nodeSelector: }}}")
-	shows(sight{"converged", blocking, finding.Controller, "orders"}, "NoQuorum")
+	shows(sight{"converged", blocking, converge.Controller, "orders"}, "NoQuorum")
 	r.Patch(t, "/apis/example.com/v1/namespaces/default/databases/orders",
 		`status: {conditions: [{type: Ready, status: "True"}]}`)
 
-	shows(sight{"csr-pending", blocking, finding.Kubelet, "system:node:node-0"}, "approved")
+	shows(sight{"csr-pending", blocking, converge.Kubelet, "system:node:node-0"}, "approved")
 	certificate, err := os.ReadFile(r.CA.File) // the plane has no signer
 	must(t, err)
 	r.Patch(t, incidentsCSRs+"/serving/status",
 		"status: {certificate: "+base64.StdEncoding.EncodeToString(certificate)+"}")
 
 	for _, node := range r.Kubelets.Nodes {
-		w.await(sight{"kubelet-pods", blocking, finding.Kubelet, "runs shop/forgotten-on-" + node})
+		w.await(sight{"kubelet-pods", blocking, converge.Kubelet, "runs shop/forgotten-on-" + node})
 	}
 	restarted.Store(true)
-	shows(sight{"namespace-stuck", blocking, finding.Controller, "custom-columns"}, "example.com/hold")
+	shows(sight{"namespace-stuck", blocking, converge.Controller, "custom-columns"}, "example.com/hold")
 	r.Patch(t, "/api/v1/namespaces/stuck/configmaps/held", "metadata: {finalizers: }")
-	shows(sight{"node-duplicate", finding.Failed, finding.Kubelet, "registered again as node-0"}, "old-name")
-	w.green(sight{"kubelet-pods", finding.OK, "", ""})
+	shows(sight{"node-duplicate", converge.Failed, converge.Kubelet, "registered again as node-0"}, "old-name")
+	w.green(sight{"kubelet-pods", converge.OK, "", ""})
 }
 
 // incidentsKubelet serves a kubelet's /pods: those of the API, a static one, and an orphan until the restart.
@@ -215,9 +215,9 @@ webhooks:
 func incidentsWebhookGone(t *testing.T, r *rig, guard *httptest.Server) {
 	guard.Close()
 	w := watchVerify(r, incidentsAccept)
-	w.await(sight{"webhook", finding.Failed, finding.Webhook, "guard.example.com"})
+	w.await(sight{"webhook", converge.Failed, converge.Webhook, "guard.example.com"})
 	r.Delete(t, incidentsHome+"pods?labelSelector=app=guarded")
-	incidentsType(r, w, sight{"converged", finding.Failed, finding.Webhook, "guarded"})
+	incidentsType(r, w, sight{"converged", converge.Failed, converge.Webhook, "guarded"})
 	w.green()
 }
 
@@ -232,14 +232,14 @@ func incidentsAccountKey(t *testing.T, r *rig, master repotest.Host) {
 	undo := r.ReplaceServiceAccountKey(t)
 	restart()
 	w := watchVerify(r, "--trust", master.Pin().String())
-	rejected := sight{"service-account-token", finding.Failed, finding.Key, "secrets/token"}
-	w.await(rejected, sight{"service-account-key", finding.Failed, finding.Key, "/openid/v1/jwks"})
+	rejected := sight{"service-account-token", converge.Failed, converge.EncryptionKey, "secrets/token"}
+	w.await(rejected, sight{"service-account-key", converge.Failed, converge.EncryptionKey, "/openid/v1/jwks"})
 	f := w.seen[slices.IndexFunc(w.seen, rejected.matches)]
 	t.Log(describeFinding(f), r.mustSteward(strings.Fields(f.Next)[1:]...))
 	undo()
 	restart()
-	w.green(sight{"service-account-token", finding.OK, "", ""},
-		sight{"service-account-key", finding.OK, "", ""})
+	w.green(sight{"service-account-token", converge.OK, "", ""},
+		sight{"service-account-key", converge.OK, "", ""})
 	if strings.Contains(fmt.Sprint(w.seen, &w.stderr), "eyJhbGci") {
 		t.Error("a token was printed")
 	}

@@ -5,18 +5,17 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/host"
 )
 
 // storeKitWithFile stores the node kit of a master whose API server has a flag that names a file.
-func storeKitWithFile(r *rig, master repotest.Host, flag, content string) *kits.Kit {
+func storeKitWithFile(r *rig, master repotest.Host, flag, content string) *kit.Manifest {
 	t, root := r.t, r.t.TempDir()
 	fixture.Put(t, root, "etc/kubernetes/file", content)
 	fixture.Put(t, root, "etc/systemd/system/kube-apiserver.service",
@@ -32,7 +31,7 @@ func storeKitWithFile(r *rig, master repotest.Host, flag, content string) *kits.
 	must(t, err)
 	main, err := repo.Open(t.Context(), st, "main")
 	must(t, err)
-	stored, _, err := kits.Of(main.Trusting(master.Policy()).Documents()).Put(t.Context(), master.Pin().Host,
+	stored, _, err := kit.StoreOf(main.Trusting(master.Policy()).Documents()).Put(t.Context(), master.Pin().Host,
 		archive, []age.Recipient{id.Recipient()}, time.Now())
 	must(t, err)
 	return stored

@@ -14,7 +14,7 @@ import (
 
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 // A fault is left in a restored cluster.
@@ -30,47 +30,47 @@ type fault struct {
 // objectFaults need a working API server, so they are injected first.
 var objectFaults = []fault{
 	{
-		name: "a-template", sight: sight{"object-changed", finding.Failed, "", "controllers/labeled"},
+		name: "a-template", sight: sight{"object-changed", converge.Failed, "", "controllers/labeled"},
 		inject: func(r *rig) {
 			r.Patch(r.t, drillController, "spec: {template: {metadata: {labels: {a: b}}}}")
 		},
 	},
 	{
-		name: "b-scale", sight: sight{"object-changed", finding.Failed, "", "deployments.apps/busy-0"},
+		name: "b-scale", sight: sight{"object-changed", converge.Failed, "", "deployments.apps/busy-0"},
 		inject: func(r *rig) { drillScale(r, "busy-0", 9) },
 	},
 	{
-		name: "g-image", sight: sight{"object-changed", finding.Failed, "", "deployments.apps/busy-1"},
+		name: "g-image", sight: sight{"object-changed", converge.Failed, "", "deployments.apps/busy-1"},
 		inject: func(r *rig) { drillSetImage(r, "busy-1", "other") },
 	},
 	{
-		name: "h-secret", sight: sight{"object-changed", finding.Failed, "", "secrets/changed"},
+		name: "h-secret", sight: sight{"object-changed", converge.Failed, "", "secrets/changed"},
 		inject: func(r *rig) { r.Patch(r.t, drillHome+"secrets/changed", "data: {state: bmV3}") },
 	},
 	{
-		name: "h-configmap", sight: sight{"object-missing", finding.Failed, "", "configmaps/deleted"},
+		name: "h-configmap", sight: sight{"object-missing", converge.Failed, "", "configmaps/deleted"},
 		inject: func(r *rig) { r.Delete(r.t, drillHome+"configmaps/deleted") },
 	},
 	{
-		name: "j-definition", sight: sight{"", finding.Failed, "", "widgets.example.com"},
+		name: "j-definition", sight: sight{"", converge.Failed, "", "widgets.example.com"},
 		inject: func(r *rig) { r.Delete(r.t, drillDefinitions+"widgets.example.com") },
 	},
 	{
-		name: "k-namespace", sight: sight{"object-missing", finding.Failed, "", "namespaces/shop"},
+		name: "k-namespace", sight: sight{"object-missing", converge.Failed, "", "namespaces/shop"},
 		inject: func(r *rig) { r.Delete(r.t, "/api/v1/namespaces/shop") },
 	},
 	{
-		name: "o-webhook", sight: sight{"webhook", finding.Failed, finding.Webhook, "guard.example.com"},
+		name: "o-webhook", sight: sight{"webhook", converge.Failed, converge.Webhook, "guard.example.com"},
 		inject: func(r *rig) { incidentsWebhook(r).Close() },
 	},
 	{
-		name: "q-kubelet-version", sight: sight{"kubelet-version", finding.Failed, finding.Kubelet, "node-0"},
+		name: "q-kubelet-version", sight: sight{"kubelet-version", converge.Failed, converge.Kubelet, "node-0"},
 		inject: func(r *rig) {
 			r.Patch(r.t, "/api/v1/nodes/node-0/status", "status: {nodeInfo: {kubeletVersion: v1.99.0}}")
 		},
 	},
 	{
-		name: "r-orphan", sight: sight{"kubelet-pods", blocking, finding.Kubelet, "forgotten-on-node-0"},
+		name: "r-orphan", sight: sight{"kubelet-pods", blocking, converge.Kubelet, "forgotten-on-node-0"},
 		inject: func(r *rig) { incidentsKubelet(r, "node-0", "10255", new(atomic.Bool)).Start() },
 	},
 }
@@ -79,16 +79,16 @@ var objectFaults = []fault{
 var componentFaults = []fault{
 	{
 		name: "i-left-running", restore: restoreOptions{keepAPIServers: true}, hides: true,
-		sight: sight{"api-server-restarted", finding.Failed, finding.APIServer, ""},
+		sight: sight{"api-server-restarted", converge.Failed, converge.APIServer, ""},
 	},
 	{
-		name: "l-stale-cache", hides: true, sight: sight{"api-server-fresh", finding.Failed, "", ""},
+		name: "l-stale-cache", hides: true, sight: sight{"api-server-fresh", converge.Failed, "", ""},
 		restore: restoreOptions{
 			keepAPIServers: true, flags: []string{"--bump-revision=0", "--allow-stale-caches"},
 		},
 	},
 	{
-		name: "n-account-key", sight: sight{"service-account-token", finding.Failed, finding.Key, ""},
+		name: "n-account-key", sight: sight{"service-account-token", converge.Failed, converge.EncryptionKey, ""},
 		inject: func(r *rig) {
 			r.t.Cleanup(r.ReplaceServiceAccountKey(r.t))
 			r.KillAPIServers()
@@ -96,7 +96,7 @@ var componentFaults = []fault{
 		},
 	},
 	{
-		name: "m-encryption-key", sight: sight{"encryption-key", finding.Failed, finding.Key, ""},
+		name: "m-encryption-key", sight: sight{"encryption-key", converge.Failed, converge.EncryptionKey, ""},
 		hides: true,
 		inject: func(r *rig) {
 			r.KillAPIServers()
@@ -106,19 +106,19 @@ var componentFaults = []fault{
 		},
 	},
 	{
-		name: "d-scheduler", sight: sight{"scheduler-lease", finding.Failed, finding.Scheduler, ""},
+		name: "d-scheduler", sight: sight{"scheduler-lease", converge.Failed, converge.Scheduler, ""},
 		inject: func(r *rig) { r.Scheduler.Kill() },
 	},
 	{
 		name: "e-controller-manager", inject: func(r *rig) { r.ControllerManager.Kill() },
-		sight: sight{"controller-manager-lease", finding.Failed, finding.ControllerManager, ""},
+		sight: sight{"controller-manager-lease", converge.Failed, converge.ControllerManager, ""},
 	},
 	{
-		name: "f-heartbeat", sight: sight{"node-heartbeat", finding.Failed, finding.Kubelet, "node-1"},
+		name: "f-heartbeat", sight: sight{"node-heartbeat", converge.Failed, converge.Kubelet, "node-1"},
 		inject: func(r *rig) { r.Kubelets.Start(r.t, "node-1") },
 	},
 	{
-		name: "c-api-server", sight: sight{"api-server-ready", finding.Failed, finding.APIServer, ""},
+		name: "c-api-server", sight: sight{"api-server-ready", converge.Failed, converge.APIServer, ""},
 		hides: true, inject: func(r *rig) { r.KillAPIServers() },
 	},
 }
@@ -262,7 +262,7 @@ func mutationTrial(r *rig, timeline string, revision int64, faults []fault) {
 }
 
 // mutationSeen reports whether all faults were found, or any if one of them is hidden.
-func mutationSeen(findings []finding.Finding, faults []fault, hidden bool) bool {
+func mutationSeen(findings []converge.Finding, faults []fault, hidden bool) bool {
 	seen := 0
 	for _, f := range faults {
 		if slices.ContainsFunc(findings, f.sight.matches) {

@@ -10,26 +10,26 @@ import (
 	"testing"
 
 	"etcd-steward/integration/controlplane"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 // blocking is the state of a sight that matches every finding that prevents a green verdict.
-const blocking finding.State = "blocking"
+const blocking converge.State = "blocking"
 
 // A sight describes a finding. Empty fields match anything.
 type sight struct {
 	check     string
-	state     finding.State
-	component finding.Component
+	state     converge.State
+	component converge.Component
 	about     string // part of the object, node, reason, message, evidence or next command
 }
 
-func describeFinding(f finding.Finding) string {
+func describeFinding(f converge.Finding) string {
 	return fmt.Sprintf("%s %s [%s] %v %s %s: %s %s; next: %s", f.State, f.Check, f.Component, f.Object,
 		f.Node, f.Reason, f.Message, f.Evidence, f.Next)
 }
 
-func (s sight) matches(f finding.Finding) bool {
+func (s sight) matches(f converge.Finding) bool {
 	return (s.check == "" || s.check == f.Check) && (s.component == "" || s.component == f.Component) &&
 		(s.state == "" || s.state == f.State || s.state == blocking && f.State.Blocks()) &&
 		strings.Contains(describeFinding(f), s.about)
@@ -37,18 +37,18 @@ func (s sight) matches(f finding.Finding) bool {
 
 // A verifyEvent is a line of `steward kube verify -o json`.
 type verifyEvent struct {
-	finding.Finding
+	converge.Finding
 	Event      string
 	Seconds    float64
 	Reconciled bool
-	Findings   []finding.Finding
+	Findings   []converge.Finding
 	line       json.RawMessage
 }
 
 // A verifyWatch follows a run of `steward kube verify`.
 type verifyWatch struct {
-	seen    []finding.Finding // every event so far
-	current map[finding.ID]finding.Finding
+	seen    []converge.Finding // every event so far
+	current map[converge.FindingID]converge.Finding
 	seconds float64     // at the end of a round; 0 within one
 	result  verifyEvent // after green or red
 
@@ -65,7 +65,7 @@ func watchVerify(r *rig, args ...string) *verifyWatch {
 	}
 	w := &verifyWatch{
 		t: r.t, cmd: r.command(append([]string{"kube", "verify", "-o", "json"}, args...)...),
-		events: make(chan verifyEvent, 1<<12), current: map[finding.ID]finding.Finding{},
+		events: make(chan verifyEvent, 1<<12), current: map[converge.FindingID]converge.Finding{},
 	}
 	w.cmd.Stderr = &w.stderr
 	w.cmd.Cancel, w.cmd.WaitDelay = w.interrupt, controlplane.Patience
@@ -118,7 +118,7 @@ func (w *verifyWatch) fatalf(format string, args ...any) {
 	for _, f := range w.seen {
 		fmt.Fprintln(&text, "seen:", describeFinding(f))
 	}
-	for _, f := range finding.Blocking(w.result.Findings) {
+	for _, f := range converge.Blocking(w.result.Findings) {
 		fmt.Fprintln(&text, "left:", describeFinding(f))
 	}
 	w.t.Fatalf("kube verify (exit code %d): %s\n%s%s", code, fmt.Sprintf(format, args...), &text, &w.stderr)
@@ -139,7 +139,7 @@ func (w *verifyWatch) await(want ...sight) {
 // green waits for the verdict "reconciled", with each sight among its findings.
 func (w *verifyWatch) green(want ...sight) {
 	w.t.Helper()
-	if w.exitCode() != 0 || !w.result.Reconciled || len(finding.Blocking(w.result.Findings)) > 0 {
+	if w.exitCode() != 0 || !w.result.Reconciled || len(converge.Blocking(w.result.Findings)) > 0 {
 		w.fatalf("false alarm")
 	}
 	w.concluded(want...)

@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 // verifyMidDeletion restores to the revision at which a namespace is marked for deletion, and still full.
@@ -65,10 +65,10 @@ func verifyMidDeletion(t *testing.T, r *rig) {
 	r.Kubectl(t, "patch", "secret/password", "--field-manager=cert-manager-certificates-issuing",
 		"-p", `{"stringData": {"tls.crt": "renewed"}}`)
 	verifySees(r, []string{verifyKeyFlag(r)},
-		sight{"object-missing", finding.Failed, "", "namespaces/guestbook"},
+		sight{"object-missing", converge.Failed, "", "namespaces/guestbook"},
 		sight{"object-missing", "", "", "gadgets.example.com"},
-		sight{"object-missing", finding.Waiting, finding.Controller, "Widget first has not created it again"},
-		sight{"object-changed", finding.Failed, "", "secrets/operated"},
-		sight{"object-changed", finding.Note, finding.Controller, "secrets/password"})
+		sight{"object-missing", converge.Waiting, converge.Controller, "Widget first has not created it again"},
+		sight{"object-changed", converge.Failed, "", "secrets/operated"},
+		sight{"object-changed", converge.Note, converge.Controller, "secrets/password"})
 	r.Kubectl(t, "describe", "-n", "default", "--", "Widget.example.com/first")
 }

@@ -12,7 +12,7 @@ import (
 
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -119,11 +119,11 @@ func TestVerify(t *testing.T) {
 
 func verifyNeverRestored(t *testing.T, r *rig) {
 	point := r.mark()
-	verifySees(r, nil, sight{"restore-point", finding.NotChecked, finding.Etcd, "--restored-at"})
+	verifySees(r, nil, sight{"restore-point", converge.NotChecked, converge.Etcd, "--restored-at"})
 	r.mustSteward("restore", "data-dir", "--yes", toRevision(point), "--data-dir", t.TempDir()+"/unused",
 		"--name=m", "--initial-cluster=m=http://127.0.0.1:1", "--initial-advertise-peer-urls=http://127.0.0.1:1")
-	watchVerify(r).red(sight{"restore-point", finding.Failed, finding.Etcd, "is not in use: cluster"})
-	watchVerify(r, verifyNoEtcd).red(sight{"restore-point", finding.Failed, "", "no API server has reached"})
+	watchVerify(r).red(sight{"restore-point", converge.Failed, converge.Etcd, "is not in use: cluster"})
+	watchVerify(r, verifyNoEtcd).red(sight{"restore-point", converge.Failed, "", "no API server has reached"})
 }
 
 func verifyStaleCache(t *testing.T, r *rig) {
@@ -142,7 +142,7 @@ func verifyStaleCache(t *testing.T, r *rig) {
 		flags: []string{"--bump-revision=0", "--allow-stale-caches"}, keepAPIServers: true, etcdOnly: true,
 	})
 	r.StartAPIServers(t)
-	stale := sight{"api-server-fresh", finding.Failed, finding.APIServer, "configmaps/phantom"}
+	stale := sight{"api-server-fresh", converge.Failed, converge.APIServer, "configmaps/phantom"}
 	verifySees(r, []string{verifyNoEtcd, verifyAccountFlag(r)}, stale)
 
 	for r.Revision(t) <= ahead { // from here on the caches follow etcd again, and keep their phantoms
@@ -154,16 +154,16 @@ func verifyStaleCache(t *testing.T, r *rig) {
 	r.APIServers[0].Kill()
 	r.APIServers[0].Start(t)
 	r.StartControllers(t)
-	verifySees(r, nil, stale, sight{"api-server-fresh", finding.OK, "", verifyAddress(r, 0)},
-		sight{"api-server-restarted", finding.Failed, "", verifyAddress(r, 1)})
+	verifySees(r, nil, stale, sight{"api-server-fresh", converge.OK, "", verifyAddress(r, 0)},
+		sight{"api-server-restarted", converge.Failed, "", verifyAddress(r, 1)})
 
 	// It is removed permanently. Its lease stays, and is no alarm.
 	w := watchVerify(r, verifyKeyFlag(r), "--api-server", verifyAddress(r, 0))
 	w.await(stale)
 	r.APIServers[1].Kill()
-	w.green(sight{"api-server-lease", finding.OK, "", "being renewed"},
-		sight{"type-not-served", finding.Note, "", "relics.example.com"})
-	verifySees(r, nil, sight{"api-server-ready", blocking, finding.APIServer, "it ran at the restore point"})
+	w.green(sight{"api-server-lease", converge.OK, "", "being renewed"},
+		sight{"type-not-served", converge.Note, "", "relics.example.com"})
+	verifySees(r, nil, sight{"api-server-ready", blocking, converge.APIServer, "it ran at the restore point"})
 	r.APIServers = r.APIServers[:1]
 }
 
@@ -173,24 +173,24 @@ func verifyLeftRunning(t *testing.T, r *rig) {
 	point := r.mark()
 	r.Create(t, verifyPath+"configmaps", "metadata: {name: phantom}")
 	bump := r.restore(point, restoreOptions{keepAPIServers: true, etcdOnly: true}) - point
-	verifySees(r, nil, sight{"api-server-restarted", finding.Failed, finding.APIServer, "not restarted"},
-		sight{"api-server-fresh", finding.OK, "", "with etcd"})
+	verifySees(r, nil, sight{"api-server-restarted", converge.Failed, converge.APIServer, "not restarted"},
+		sight{"api-server-fresh", converge.OK, "", "with etcd"})
 
 	// Another point is told by the record, and without it by the objects.
-	watchVerify(r, toRevision(earlier)).red(sight{"restore-point", finding.Failed, "", "was restored to"})
+	watchVerify(r, toRevision(earlier)).red(sight{"restore-point", converge.Failed, "", "was restored to"})
 	watchVerify(r, toRevision(earlier), "--restored-at", time.Now().Add(-time.Hour).Format(time.RFC3339),
 		fmt.Sprint("--bump-revision=", bump),
-	).red(sight{"object-history", finding.Failed, finding.Etcd, "configmaps/settings"})
+	).red(sight{"object-history", converge.Failed, converge.Etcd, "configmaps/settings"})
 }
 
 func verifyEncryption(t *testing.T, r *rig) {
 	server := r.APIServers[0]
 	server.Kill()
 	w := watchVerify(r) // it has no key, and names the missing one from the backup
-	w.await(sight{"api-server-ready", finding.Waiting, finding.APIServer, "does not answer"})
+	w.await(sight{"api-server-ready", converge.Waiting, converge.APIServer, "does not answer"})
 	r.SetEncryption(t, verifyKeys("new"))
 	server.Launch(t)
-	w.await(sight{"encryption-key", finding.Failed, finding.Key, `secrets: key "old" of aescbc`})
+	w.await(sight{"encryption-key", converge.Failed, converge.EncryptionKey, `secrets: key "old" of aescbc`})
 	verifyPrints(r, []string{"--wait=0"}, 3, "Attributed to key:", "/readyz fails:")
 
 	server.Kill()
@@ -200,8 +200,8 @@ func verifyEncryption(t *testing.T, r *rig) {
 	r.Create(t, verifyScalers, "metadata: {name: web}\nspec: {minReplicas: 2, maxReplicas: 2, "+
 		"scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}")
 	r.StartControllers(t)
-	w.red(sight{"encryption-key", finding.OK, "", ""},
-		sight{"object-changed", finding.NotChecked, finding.Key, "secrets/password"})
+	w.red(sight{"encryption-key", converge.OK, "", ""},
+		sight{"object-changed", converge.NotChecked, converge.EncryptionKey, "secrets/password"})
 }
 
 func verifyRoles(t *testing.T, r *rig) {
@@ -209,7 +209,7 @@ func verifyRoles(t *testing.T, r *rig) {
 	w := watchVerify(r, args...)
 	w.red(sight{"object-moved-on", "", "", "secrets/password"})
 	var left []string
-	for _, f := range finding.Blocking(w.result.Findings) {
+	for _, f := range converge.Blocking(w.result.Findings) {
 		left = append(left, f.Check+" "+string(f.State))
 	}
 	slices.Sort(left)
@@ -236,7 +236,7 @@ func verifyChanges(t *testing.T, r *rig) {
 	if strings.Contains(text, "hunter") || strings.Contains(text, "aHVudGVy") {
 		t.Error("the report shows the value of a Secret")
 	}
-	accepted.green(sight{"object-missing", finding.Note, "", "accepted"})
+	accepted.green(sight{"object-missing", converge.Note, "", "accepted"})
 }
 
 func verifyNoCanary(r *rig) {
@@ -283,7 +283,7 @@ func verifyBadInput(t *testing.T, r *rig) {
 	r.Kubectl(t, "patch", "clusterrole", "steward-read-only", "--type=json", "-p",
 		`[{"op": "replace", "path": "/rules/0/apiGroups", "value": ["", "coordination.k8s.io"]}]`)
 	verifySees(r, []string{verifyAccountFlag(r)},
-		sight{"rights", finding.NotChecked, "", "list deployments.apps"})
+		sight{"rights", converge.NotChecked, "", "list deployments.apps"})
 
 	// A cluster is identified by this UID.
 	_, err := r.KV.Put(t.Context(), r.Key("namespaces/kube-system"),

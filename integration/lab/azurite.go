@@ -16,7 +16,6 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/sas"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/azure"
 )
 
 // Azurite is a running emulator of Azure Blob Storage on loopback, with one account and one container.
@@ -107,9 +106,9 @@ func (a *Azurite) Token(t T, permissions string, until time.Time) string {
 // StoreConfig returns the configuration of a prefix in the container, with the account's key.
 func (a *Azurite) StoreConfig(prefix string) store.Config {
 	cfg := store.Config{URL: "az://" + a.Container + "/" + prefix}
-	cfg.Azure = azure.Options{
-		Settings: azure.Settings{Account: a.Account, Endpoint: a.Endpoint, KeyFile: a.KeyFile},
-		Secret:   &a.Key,
+	cfg.Azure = store.AzureOptions{
+		AzureSettings: store.AzureSettings{Account: a.Account, Endpoint: a.Endpoint, KeyFile: a.KeyFile},
+		Secret:        &a.Key,
 	}
 	return cfg
 }

@@ -11,17 +11,17 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/integration/repotest"
 )
 
 // Flush is the time between two segments.
@@ -68,13 +68,13 @@ func (h *History) Snapshot(rev object.Revision) {
 	m.Database.CompactRevision, m.Source.RaftTerm = rev, 1
 	h.check(errors.Join(h.repo.PutData(ctx, m, repotest.Source(data)), h.repo.PutManifest(ctx, m)))
 	h.check(h.repo.Marks().PutVerification(ctx,
-		marks.Verification{ID: m.ID, Level: marks.LevelDatabase, OK: true, At: h.TimeOf(rev), Host: "m1"}))
+		coord.Verification{ID: m.ID, Level: coord.LevelDatabase, OK: true, At: h.TimeOf(rev), Host: "m1"}))
 }
 
 // Mark stores the recorder's mark.
 func (h *History) Mark(rev object.Revision) {
 	h.check(h.repo.Marks().PutRecorded(h.t.Context(),
-		marks.Recorded{Timeline: h.Timeline, Highest: rev, Through: rev, Time: h.TimeOf(rev), Host: "m1"}))
+		coord.Recorded{Timeline: h.Timeline, Highest: rev, Through: rev, Time: h.TimeOf(rev), Host: "m1"}))
 }
 
 // Names adds segments that can be listed, but not decoded. That is several times as fast as Segments.
@@ -87,12 +87,12 @@ func (h *History) Names(first, last object.Revision) {
 // Segments adds segments that each put the key /counter, with an empty value. Revision 2 has created it.
 func (h *History) Segments(first, last object.Revision) {
 	var buf bytes.Buffer
-	w, err := changes.NewSealWriter(&buf, nil)
+	w, err := changelog.NewSealWriter(&buf, nil)
 	h.check(err)
 	for rev := first; rev <= last; rev++ {
 		buf.Reset()
 		h.check(w.Reset(&buf, h.Recipients))
-		enc, err := changes.NewEncoder(w, changes.Header{
+		enc, err := changelog.NewEncoder(w, changelog.Header{
 			ClusterID: h.Timeline.Cluster, Timeline: h.Timeline, First: rev, Last: rev, Events: 1,
 			EtcdVersion: "3.6.0", Host: "m1", Steward: "meter", Created: h.TimeOf(rev).UTC(),
 		})
@@ -106,10 +106,10 @@ func (h *History) Segments(first, last object.Revision) {
 			kv.CreateRevision, kv.Version = int64(rev), 1
 		}
 		event := revision.Record{Revision: rev, Value: changestest.Marshal(kv)}
-		h.check(enc.Add(&changes.Record{Kind: changes.KindEvent, Event: event}))
+		h.check(enc.Add(&changelog.Record{Kind: changelog.KindEvent, Event: event}))
 		h.check(errors.Join(enc.Close(), w.Close()))
-		only := continuity.RecordOf(event)
-		h.putSegment(rev, continuity.SegmentID(h.TimeOf(rev), only, only, -1), buf.Bytes())
+		only := timeline.RecordFact(event)
+		h.putSegment(rev, timeline.NewSegmentID(h.TimeOf(rev), only, only, -1), buf.Bytes())
 	}
 }
 

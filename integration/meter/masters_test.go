@@ -15,7 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/backup/trust"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/wait"
@@ -38,7 +38,7 @@ func newReleases(t testing.TB, etcd *lab.Cluster) (all []release) {
 			"clusters: [{name: main, endpoints: [%q], verify: {schedule: never}, prune: {schedule: never}}]\n",
 			URL, server.URL, lab.NoListener, etcd.Endpoint(0))
 		forge.Must(0, os.WriteFile(r.dir+"/config.yaml", config, 0o600))
-		forge.Must(keyfile.LoadOrCreate(r.dir + "/signing-key"))
+		forge.Must(trust.LoadOrCreateSigner(r.dir + "/signing-key"))
 		all = append(all, r)
 	}
 	return all

@@ -6,11 +6,10 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/repotest"
 )
 
 // TestSummaryAndTrust: a summary makes no segment count that the reader's pins would reject.
@@ -41,7 +40,7 @@ func TestSummaryAndTrust(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := repo.WithoutForgedSegments(r, forge.Must(repo.RecentCatalog(ctx, r, object.RevisionMax)))
-			used, n := got.Summarized(line) > 0, fold.Count(got.Segments...)
+			used, n := got.Summarized(line) > 0, repo.CountSegments(got.Segments...)
 			if used != c.used || n != c.counting {
 				t.Errorf("%s: summary used: %v, %d segments count", c.name, used, n)
 			}

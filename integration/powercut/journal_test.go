@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/internal/atomicfile"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/datadir"

@@ -14,17 +14,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/changestest"
 	"etcd-steward/integration/guest"
 	"etcd-steward/integration/guest/writelog"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 

@@ -13,42 +13,42 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/repotest"
 )
 
-// A recorder is the real one, running.
-type recorder struct {
-	*record.Recorder
+// A runningRecorder is the real one, running.
+type runningRecorder struct {
+	*recorder.Recorder
 	stop    func() error
 	logged  atomic.Pointer[string] // the last error in its log
 	damaged atomic.Bool            // it has signalled a damaged segment
 	alarm   atomic.Pointer[string] // the last signal of lost or doubtful revisions
 }
 
-func (r *recorder) Write(line []byte) (int, error) {
+func (r *runningRecorder) Write(line []byte) (int, error) {
 	r.logged.Store(new(string(line)))
 	return len(line), nil
 }
 
-func startRecorder(ctx context.Context, at site, to *repo.Repo, root string) (*recorder, error) {
-	r := &recorder{}
+func startRecorder(ctx context.Context, at site, to *repo.Repo, root string) (*runningRecorder, error) {
+	r := &runningRecorder{}
 	var err error
-	if r.Recorder, err = record.New(record.Options{
+	if r.Recorder, err = recorder.New(recorder.Options{
 		Repo: to, Cluster: at.cluster(), Recipients: at.recipients(), SpoolDir: filepath.Join(root, "spool"),
 		Host: "test", Flush: 20 * time.Millisecond, ProofEvery: -1,
 		Log: slog.New(slog.NewTextHandler(r, &slog.HandlerOptions{Level: slog.LevelError})),
-		Signal: func(s record.Signal) {
+		Signal: func(s recorder.Signal) {
 			switch s.Kind {
-			case record.SignalDamaged:
+			case recorder.SignalDamaged:
 				r.damaged.Store(true)
-			case record.SignalGap, record.SignalEnded:
+			case recorder.SignalGap, recorder.SignalEnded:
 				r.alarm.Store(&s.Text)
 			}
 		},
@@ -69,7 +69,7 @@ func startRecorder(ctx context.Context, at site, to *repo.Repo, root string) (*r
 }
 
 // hasSpooled reports whether the recorder has finished spooling a revision.
-func (r *recorder) hasSpooled(rev object.Revision) bool {
+func (r *runningRecorder) hasSpooled(rev object.Revision) bool {
 	for _, e := range must(os.ReadDir(guestDisk + "/spool")) {
 		key, _, _ := strings.Cut(strings.ReplaceAll(e.Name(), "_", "/"), "~")
 		if seg, err := object.ParseSegmentKey(key); err == nil && seg.Last >= rev {

@@ -9,8 +9,8 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
+	"etcd-steward/integration/repotest"
 )
 
 // A stage is a repository at one moment. A standby follows one after the other.

@@ -19,8 +19,8 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/repotest"
 )
 
 const (

@@ -19,24 +19,18 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/armor"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/audit"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/lease"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/prune"
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/safety"
 	"etcd-steward/internal/plan"
-	"etcd-steward/restore/handover"
+	"etcd-steward/restore/cluster"
 )
 
 // goldenReaders has, for every format, a function that reads it as the programs do, and a jq expression that
@@ -67,11 +61,11 @@ var goldenReaders = map[string]struct {
 	"rekey/1": {repeatRekey, `.value == "last" and .intent.from.cluster == "main"`},
 	"prune/1": {func(g *golden) any {
 		id := strings.TrimPrefix(g.nameOf("prune/1"), "prune-")
-		return g.must(prune.PlansOf(g.repo).Read(g.t.Context(), id))
+		return g.must(retention.PrunePlansOf(g.repo).Read(g.t.Context(), id))
 	}, `.host == "m1" and (.remove | map([.revision, (.keys | length)])) == [[1, 2]] and (.keep | length) == 3`},
 	"pruned/1": {func(g *golden) any {
-		unfinished := g.must(prune.PlansOf(g.repo).Unfinished(g.t.Context()))
-		return []any{g.unseal("pruned/1", &prune.Pruned{}), unfinished}
+		unfinished := g.must(retention.PrunePlansOf(g.repo).Unfinished(g.t.Context()))
+		return []any{g.unseal("pruned/1", &retention.Pruned{}), unfinished}
 	}, `.[0].gone == 1 and .[0].bytes > 0 and .[1] == null`},
 	"verification/1": {func(g *golden) any {
 		v, _, err := g.repo.Marks().Verification(g.t.Context(), g.newest().ID)
@@ -85,15 +79,15 @@ var goldenReaders = map[string]struct {
 		rec, _, err := g.repo.Marks().LatestRecorded(g.t.Context())
 		return g.must(rec, err)
 	}, `.through == $revision + (if .steward | IN("c51bd0c4", "0.5.0", "0.6.0") then 1 else 0 end) and .host == "m1"`},
-	"sample/1":      {func(g *golden) any { return revisionsWith(g, continuity.Sampled) }, `. == [2, 3]`},
-	"end-sample/1":  {func(g *golden) any { return revisionsWith(g, continuity.Record) }, `. == [3]`},
+	"sample/1":      {func(g *golden) any { return revisionsWith(g, timeline.FactSampled) }, `. == [2, 3]`},
+	"end-sample/1":  {func(g *golden) any { return revisionsWith(g, timeline.FactRecord) }, `. == [3]`},
 	"retention/1":   {func(g *golden) any { return g.unseal("retention/1", new(any)) }, `.at | startswith("20")`},
 	"plan/2":        {readPlan, `.kind == "member-add" and .authenticated`},
 	"plan-state/2":  {readPlan, `.phase == "open" and (.events | length) > 0 and .authenticated`},
 	"plan-open/2":   {readPlan, `.id == $plan`}, // the command has no other way to find it
 	"plan-secret/2": {readPlanSecret, `. == true`},
 	"lease/1": {func(g *golden) any {
-		return g.must(lease.Peek(g.t.Context(), g.repo.Store(), "coordination/jobs/snapshot.json"))
+		return g.must(coord.PeekLease(g.t.Context(), g.repo.Store(), "coordination/jobs/snapshot.json"))
 	}, `.done_by | contains("m1")`},
 	"clock/1": {func(g *golden) any { return g.unseal("clock/1", new(any)) }, `.nonce | length > 0`},
 	"daemon/1": {
@@ -117,7 +111,7 @@ var goldenReaders = map[string]struct {
 	}, `.[0].host == "m1" and .[0].reason == "replacing the disks" and .[1] == "1h0m0s"`},
 	"roster/1": {readRoster, `(.hosts | map("\(.host) \(.key)")) == [$host] and (.settings.recipients | length) == 1`},
 	"audit/1": {
-		func(g *golden) any { return g.must(audit.Read(g.t.Context(), g.repo.Documents(), 100)) },
+		func(g *golden) any { return g.must(coord.ReadAudit(g.t.Context(), g.repo.Documents(), 100)) },
 		`.entries | all(.problem == null and .signed.state == "trusted" and .entry.user == "root") and
 		any(.entry | .command == "backup prune" and .exit == 0 and any(.flags[]; . == "keep-last"))`,
 	},
@@ -128,7 +122,7 @@ var goldenReaders = map[string]struct {
 	},
 	"members/1": {readMembers, `map(.name) == ["m1"]`},
 	"losses/1": {func(g *golden) any {
-		return g.must(lineage.ReadLosses(g.t.Context(), g.openRepo("noted"), g.newest().Timeline))
+		return g.must(timeline.ReadLosses(g.t.Context(), g.openRepo("noted"), g.newest().Timeline))
 	}, `length == 1 and .[0].host == "m1" and .[0].first > 0 and .[0].last >= $revision`},
 	"safety/1": {readSafety, `. == [false, false, false, true, false]`},
 	"keep/1":   {readKeeps, `length == 1 and .[0].note == "before the upgrade" and .[0].signed.state == "trusted"`},
@@ -147,11 +141,11 @@ var goldenReaders = map[string]struct {
 }
 
 // revisionsWith returns the revisions at which the next snapshot would be compared with a kind of fact.
-func revisionsWith(g *golden, kind continuity.Kind) any {
+func revisionsWith(g *golden, kind timeline.FactKind) any {
 	ctx := g.t.Context()
 	c, err := g.repo.Catalog(ctx)
 	g.must(nil, err)
-	h, err := lineage.Read(ctx, g.repo, c)
+	h, err := timeline.ReadHistory(ctx, g.repo, c)
 	g.must(nil, err)
 	past, err := h.SnapshotPast(ctx, h.LastSnapshot(g.newest().Timeline))
 	var sampled []int64
@@ -165,8 +159,8 @@ func revisionsWith(g *golden, kind continuity.Kind) any {
 
 // readMembers returns the members that a restore point has if its snapshot names none.
 func readMembers(g *golden) any {
-	bare := &manifest.Manifest{Timeline: g.newest().Timeline}
-	return g.must(lineage.MembersAt(g.t.Context(), g.repo, bare, object.RevisionMax, time.Time{}))
+	bare := &object.Manifest{Timeline: g.newest().Timeline}
+	return g.must(timeline.MembersAt(g.t.Context(), g.repo, bare, object.RevisionMax, time.Time{}))
 }
 
 // readSafety reports for each backup whether it is a safety backup. The audit log would tell that too.
@@ -179,7 +173,7 @@ func readSafety(g *golden) any {
 	for _, e := range c.Backups() {
 		m, err := r.Manifest(ctx, e)
 		g.must(nil, err)
-		all = append(all, g.must(safety.RoleOf(ctx, r, m)) == safety.Before)
+		all = append(all, g.must(point.UndoRoleOf(ctx, r, m)) == point.BeforeUndo)
 	}
 	return all
 }
@@ -188,14 +182,14 @@ func readArchive(g *golden) any {
 	r := g.openRepo("noted")
 	c, err := r.Catalog(g.t.Context())
 	g.must(nil, err)
-	archive, err := lineage.ReadArchive(g.t.Context(), r, c)
+	archive, err := timeline.ReadArchive(g.t.Context(), r, c)
 	g.must(nil, err)
 	return archive.Files
 }
 
 // readKeeps returns the keeps as they were on the day of the recording.
 func readKeeps(g *golden) any {
-	return g.must(keep.InForce(g.t.Context(), g.openRepo("noted").Documents(), g.newest().ID.Time()))
+	return g.must(retention.KeepsInForce(g.t.Context(), g.openRepo("noted").Documents(), g.newest().ID.Time()))
 }
 
 // withAndWithout returns the newest value of /golden in a repository, before and after a file is removed.
@@ -330,11 +324,11 @@ func (g *golden) newest() repo.Entry {
 
 // unseal decodes a document that the programs only write, or read in unexported functions.
 func (g *golden) unseal(format string, v any) any {
-	return g.must(v, sealed.Unseal(path.Dir(format), 1, []byte(read(g.t, g.formats[format])), v))
+	return g.must(v, object.Unseal(path.Dir(format), 1, []byte(read(g.t, g.formats[format])), v))
 }
 
 func (g *golden) segmentContent(file string) []byte {
-	r, err := changes.NewUnsealReader(strings.NewReader(read(g.t, file)), true, g.identities())
+	r, err := changelog.NewUnsealReader(strings.NewReader(read(g.t, file)), true, g.identities())
 	g.must(nil, err)
 	defer r.Close()
 	content, err := io.ReadAll(r)
@@ -367,7 +361,7 @@ func readManifests(g *golden) any {
 func readSegments(g *golden) any {
 	counts := map[string]int{}
 	for _, s := range g.catalog().SegmentsOf(g.newest().Timeline) {
-		d, err := changes.NewDecoder(bytes.NewReader(g.segmentContent(g.dir+"/store/main/"+s.Key)), 4096)
+		d, err := changelog.NewDecoder(bytes.NewReader(g.segmentContent(g.dir+"/store/main/"+s.Key)), 4096)
 		g.must(nil, err)
 		for r, err := d.Next(); !errors.Is(err, io.EOF); r, err = d.Next() {
 			g.must(nil, err)
@@ -390,7 +384,7 @@ func readSigners(g *golden) any {
 }
 
 func readKit(g *golden, r *repo.Repo) any {
-	return g.must(kits.Of(r.Documents()).Find(g.t.Context(), "m1", ""))
+	return g.must(kit.StoreOf(r.Documents()).Find(g.t.Context(), "m1", ""))
 }
 
 // repeatRekey resumes the finished rekey, which is refused unless its first document is understood.
@@ -417,7 +411,7 @@ func readPlanSecret(g *golden) any {
 	p, _, err := plan.Load(g.t.Context(), runner.Board, path.Base(path.Dir(g.formats["plan-secret/2"])))
 	g.must(nil, err)
 	g.run(`umask 077; mkdir -p "$1"; cp restore-plan/* "$1"`, runner.Dir+"/"+p.ID)
-	keys, err := handover.Machine{Runner: runner, Plan: p}.FileKeys(g.t.Context())
+	keys, err := cluster.HandoverMachine{Runner: runner, Plan: p}.FileKeys(g.t.Context())
 	g.must(nil, err)
 	data := g.newest().Data.Key
 	return bytes.Equal(g.decrypt(g.dir+"/rekeyed/main/"+data, keys),
@@ -432,7 +426,7 @@ func readRoster(g *golden) any {
 	signer, _, _ := strings.Cut(doc.Signature, " ")
 	key, err := trust.ParseKey(signer)
 	g.must(nil, err)
-	return g.must(roster.Read(g.t.Context(), g.repo.Documents(), key))
+	return g.must(coord.ReadRoster(g.t.Context(), g.repo.Documents(), key))
 }
 
 // readAuthority returns the name of the stored CA, if its key decrypts and matches.

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // newerCommands are run in this order. The restores print what they have chosen.
@@ -140,7 +140,7 @@ func (s newerSite) put(pattern, format string, added bool, by *trust.Signer) (ke
 	if added {
 		head += "  \"added\": true,\n"
 	}
-	docs := &sealed.Documents{Cluster: "main"}
+	docs := &object.Documents{Cluster: "main"}
 	signed, err := docs.Sign(key, []byte(formatLine.ReplaceAllString(doc, head)), by)
 	if strings.Contains(key, "*") {
 		s.t.Fatalf("no document matches %s", key)
@@ -185,7 +185,7 @@ func TestNewerVersions(t *testing.T) {
 				t.Fatal("newerKinds lacks this kind")
 			}
 			today, next := fmt.Sprintf("%s/%d", kind, known[kind]), fmt.Sprintf("%s/%d", kind, known[kind]+1)
-			if doc, _ := sealed.Seal(kind, known[kind], map[string]int{"n": 1}); sealed.Newer(doc) != nil {
+			if doc, _ := object.Seal(kind, known[kind], map[string]int{"n": 1}); object.Newer(doc) != nil {
 				t.Errorf("package sealed does not know %s", today)
 			}
 			key, doc := s.put(want.key, next, true, s.host.Signer)

@@ -11,21 +11,19 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/rekey"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
 )
@@ -35,9 +33,9 @@ type reader struct {
 	*testing.T
 	from, to *repo.Repo // to is empty, and has a policy
 	ids      []age.Identity
-	snapshot *manifest.Manifest
+	snapshot *object.Manifest
 	segment  object.Segment
-	kit      *kits.Kit
+	kit      *kit.Manifest
 }
 
 func closed[C io.Closer](c C, err error) error {
@@ -71,18 +69,18 @@ var waysToData = map[string]func(r reader) error{
 		return closed(v.Repo.Data(r.Context(), r.snapshot, 0, -1))
 	},
 	"changes.OpenSegment": func(r reader) error {
-		return closed(changes.OpenSegment(r.Context(), r.from, r.segment, r.ids))
+		return closed(changelog.OpenSegment(r.Context(), r.from, r.segment, r.ids))
 	},
 	"rebuild.FromRepo": func(r reader) error {
 		segments := rebuild.FromRepo(r.from, []object.Segment{r.segment}, r.ids)
 		return errorOf(rebuild.Marks(r.Context(), segments))
 	},
-	"scratch.CheckObject": func(r reader) error { return scratch.CheckObject(r.Context(), r.from, r.snapshot, nil) },
+	"scratch.CheckObject": func(r reader) error { return rebuild.CheckObject(r.Context(), r.from, r.snapshot, nil) },
 	"Kits.Open": func(r reader) error {
-		return errorOf(kits.Of(r.from.Documents()).Open(r.Context(), r.kit, r.ids))
+		return errorOf(kit.StoreOf(r.from.Documents()).Open(r.Context(), r.kit, r.ids))
 	},
 	"Kits.CopyTo": func(r reader) error {
-		return errorOf(kits.Of(r.from.Documents()).CopyTo(r.Context(), kits.Of(r.to.Documents()),
+		return errorOf(kit.StoreOf(r.from.Documents()).CopyTo(r.Context(), kit.StoreOf(r.to.Documents()),
 			func(key string, damage error) { r.Errorf("%s: %v", key, damage) }))
 	},
 	"Located.Materialise": func(r reader) error {
@@ -103,7 +101,7 @@ var waysToData = map[string]func(r reader) error{
 		if err != nil {
 			return err
 		}
-		for _, err := range backup.History(r.Context(), span, keys.Prefix("/"), r.view()) {
+		for _, err := range backup.History(r.Context(), span, query.Prefix("/"), r.view()) {
 			if err != nil {
 				return err
 			}
@@ -161,7 +159,7 @@ func TestNoDataWithoutPolicy(t *testing.T) {
 			}
 			r := reader{
 				T: t, ids: g.identities(), snapshot: forge.Must(g.repo.Manifest(t.Context(), g.newest())),
-				segment: g.catalog().Segments[0], kit: readKit(g, g.repo).(*kits.Kit),
+				segment: g.catalog().Segments[0], kit: readKit(g, g.repo).(*kit.Manifest),
 			}
 			reopen := func() {
 				g.run("if [ -d recorded ]; then rm -r store to; cp -a recorded store; else cp -a store recorded; fi; mkdir to")

@@ -16,7 +16,6 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/forked"
 )
 
 // uploadMax is what a segment's way to the store may add to the flush interval while nothing fails.
@@ -73,12 +72,12 @@ func (m *backupModel) checkListing(ctx context.Context) {
 	}
 	var offered, gaps revisions
 	for _, w := range l.AnyMoment.Windows {
-		if !forked.Holds(w.Timeline) {
+		if !object.IsFork(w.Timeline) {
 			offered.add(w.From, w.To)
 		}
 	}
 	for _, g := range l.AnyMoment.Gaps {
-		if forked.Holds(g.Timeline) {
+		if object.IsFork(g.Timeline) {
 			continue
 		}
 		gaps.add(g.From, g.To)

@@ -8,12 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/internal/backup/forked"
 )
 
 // A backupModel sees every change of the store, and knows from it which revisions can be restored. It shares
@@ -22,7 +20,7 @@ type backupModel struct {
 	settings
 	w         *world
 	segments  map[string]object.Segment
-	manifests map[string]*manifest.Manifest
+	manifests map[string]*object.Manifest
 	data      map[string]bool
 	forks     map[object.Timeline]fork
 	logSince  time.Time // since when the store has had segments
@@ -52,15 +50,15 @@ func (s revisions) lowest() object.Revision { return object.Revision(slices.Inde
 func newBackupModel(w *world) *backupModel {
 	return &backupModel{
 		settings: drawSettings(w.scheduler), w: w, segments: map[string]object.Segment{},
-		manifests: map[string]*manifest.Manifest{}, data: map[string]bool{},
+		manifests: map[string]*object.Manifest{}, data: map[string]bool{},
 		forks: map[object.Timeline]fork{},
 	}
 }
 
-func (m *backupModel) noteSignal(s record.Signal) {
+func (m *backupModel) noteSignal(s recorder.Signal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s.Kind == record.SignalGap {
+	if s.Kind == recorder.SignalGap {
 		m.signalled.add(s.From, s.To)
 	}
 }
@@ -71,7 +69,7 @@ func (m *backupModel) noteWritten(key string, data []byte) {
 		if err := m.compareSegment(s, data); err != nil {
 			m.w.violated(nothingLost, "segment %s: %v", key, err)
 		}
-		if forked.Holds(s.Timeline) {
+		if object.IsFork(s.Timeline) {
 			m.noteFork(s)
 			return
 		}
@@ -89,7 +87,7 @@ func (m *backupModel) noteWritten(key string, data []byte) {
 	} else if line = name.Timeline; !name.Manifest {
 		m.data[key] = true
 	} else {
-		m.manifests[key] = must(manifest.Decode(data))
+		m.manifests[key] = must(object.DecodeManifest(data))
 		if db := m.manifests[key].Database; db.HashKV != m.w.etcd.hashAt(db.Revision, db.CompactRevision) {
 			m.w.violated(nothingLost, "backup %s has another hash than etcd had", key)
 		}
@@ -145,7 +143,7 @@ func (m *backupModel) noteFull() {
 }
 
 func (m *backupModel) compareSegment(s object.Segment, data []byte) error {
-	seg, err := changes.NewSegment(io.NopCloser(bytes.NewReader(data)), s, m.identities)
+	seg, err := changelog.NewSegment(io.NopCloser(bytes.NewReader(data)), s, m.identities)
 	if err != nil {
 		return err
 	}
@@ -161,7 +159,7 @@ func (m *backupModel) compareSegment(s object.Segment, data []byte) error {
 			return nil
 		case err != nil:
 			return errors.Join(errors.New("events are missing"), err)
-		case r.Kind != changes.KindEvent:
+		case r.Kind != changelog.KindEvent:
 		case len(want) == 0 || !sameRecord(r.Event, want[0]):
 			return errors.New("it has an event that etcd did not have")
 		default:
@@ -206,8 +204,8 @@ func (m *backupModel) inWindow(r object.Revision) bool {
 }
 
 // keptHourly reports whether a backup is the newest of one of the last hours that have one.
-func (m *backupModel) keptHourly(b *manifest.Manifest) bool {
-	hourOf := func(b *manifest.Manifest) int64 { return b.ID.Time().Unix() / 3600 }
+func (m *backupModel) keptHourly(b *object.Manifest) bool {
+	hourOf := func(b *object.Manifest) int64 { return b.ID.Time().Unix() / 3600 }
 	later := map[int64]bool{}
 	for _, other := range m.manifests {
 		if other.ID > b.ID {

@@ -11,7 +11,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/snapshot"
@@ -64,7 +64,7 @@ type daemon struct {
 // run returns after ctx has ended. It takes its jobs from the front of a queue.
 func (d *daemon) run(ctx context.Context, jobs *[]job) {
 	log := slog.NewMultiHandler(d.log.Handler(), catchUpCounter{slog.DiscardHandler, d.process})
-	r := must(record.New(record.Options{
+	r := must(recorder.New(recorder.Options{
 		Repo: d.repo, Cluster: d.cluster(), Recipients: d.recipients, SpoolDir: d.dir, SpoolMax: d.spoolMax,
 		Flush: flush, SegmentSize: d.segmentSize, CatchUpMax: d.catchUpMax, ProofEvery: 45 * time.Second,
 		Host: d.host.name, Log: slog.New(log), Now: d.host.now, Signal: d.handleSignal,
@@ -107,13 +107,13 @@ func (c catchUpCounter) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-func (d *daemon) handleSignal(s record.Signal) {
+func (d *daemon) handleSignal(s recorder.Signal) {
 	if d.isDead() {
 		return
 	}
 	d.w.event(d.name+" recorder", "signal "+string(s.Kind), s.From, s.To, s.Reason)
 	d.w.backups.noteSignal(s)
-	if s.Kind == record.SignalHealed || s.Kind == record.SignalEnded || s.Kind == record.SignalDamaged {
+	if s.Kind == recorder.SignalHealed || s.Kind == recorder.SignalEnded || s.Kind == recorder.SignalDamaged {
 		d.w.violated(nothingLost, "false alarm: %s", s.Text)
 	}
 	if s.NeedFull {

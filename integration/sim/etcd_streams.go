@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd-steward/backup/revision"
-	"etcd-steward/backup/wire"
 )
 
 // stream is what the streams of watches and snapshots share.
@@ -61,7 +60,7 @@ func (s stream) awaitMessage(what string) error {
 // deliver passes a message to RecvMsg's caller, decoded or not.
 func deliver(m proto.Message, to any) error {
 	data := must(proto.Marshal(m))
-	if raw, ok := to.(*wire.Message); ok {
+	if raw, ok := to.(*revision.RawMessage); ok {
 		raw.Data = data
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/backup/planstore"
 	"etcd-steward/internal/plan"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/repotest"
 )
 
 // A process is a daemon or a command on a host. It can be killed at every message to or from the store.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 )
 
 // TestMain saves a third of the CPU time: a run has one busy goroutine at a time, and little live memory.
@@ -73,7 +73,7 @@ func TestSeeds(t *testing.T) {
 		t.Logf("%7d %s", counts[kind], kind)
 	}
 	want := slices.Clone(expected)
-	for _, f := range faults.All() {
+	for _, f := range storetest.AllFaults() {
 		want = append(want, "store fault: "+string(f))
 	}
 	for _, kind := range want {

@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/rekey"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lives"
@@ -77,7 +76,7 @@ func (s *site) Type(args ...string) lives.Outcome {
 			o.AllowLarge = true
 		}
 		_, err = backup.Prune(s.ctx, o)
-		err = errors.Join(err, prune.PlansOf(r).Expire(s.ctx, time.Now()))
+		err = errors.Join(err, retention.PrunePlansOf(r).Expire(s.ctx, time.Now()))
 	case name == "verify":
 		newest, _ := strconv.Atoi(last) // 0 without --last
 		err = s.verifyBackups(r, slices.Contains(args, "--all"), newest)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/trust"
@@ -28,7 +28,7 @@ type master struct {
 	stop   func() // nil while no daemon runs
 
 	process  atomic.Pointer[process]
-	recorder atomic.Pointer[record.Recorder]
+	recorder atomic.Pointer[recorder.Recorder]
 	demands  atomic.Int64
 }
 
@@ -105,11 +105,11 @@ func (s *site) Reload() {
 }
 
 func (s *site) recordChanges(ctx context.Context, m *master, p *process) {
-	o := record.Options{
+	o := recorder.Options{
 		Cluster: p.cluster(), Recipients: s.recipients, SpoolDir: p.dir, SnapshotDir: s.w.Spool,
 		Host: m.name, Log: p.log, Flush: 2 * time.Second, Progress: 2 * time.Second,
 		MarkEvery: 12 * time.Second, TurnTTL: 12 * time.Second,
-		Signal: func(signal record.Signal) {
+		Signal: func(signal recorder.Signal) {
 			if signal.NeedFull {
 				m.demands.Add(1)
 			}
@@ -118,7 +118,7 @@ func (s *site) recordChanges(ctx context.Context, m *master, p *process) {
 	st := s.w.bucket.Client(p.carry)
 	for again := true; again; again = s.w.pause(ctx, m.name+" recorder", time.Second, 10*time.Second) {
 		o.Repo = must(repo.OpenLater(st, clusterName)).Trusting(p.repo.Trust())
-		r := must(record.New(o))
+		r := must(recorder.New(o))
 		m.recorder.Store(r)
 		p.report("recording", r.Run(ctx))
 	}
@@ -162,7 +162,7 @@ func (s *site) Recorded(rev int64, after time.Time) bool {
 			return false
 		}
 		r := m.recorder.Load().Status()
-		return r.State == record.Recording && int64(r.Through) == rev && r.ThroughTime.After(after)
+		return r.State == recorder.Recording && int64(r.Through) == rev && r.ThroughTime.After(after)
 	})
 }
 
@@ -171,10 +171,10 @@ func (s *site) Spooled(rev int64) bool {
 	return r != nil && int64(r.Status().Received) == rev && r.Status().Waiting > 0
 }
 
-func (s *site) lacksSnapshot(r record.Status) bool {
+func (s *site) lacksSnapshot(r recorder.Status) bool {
 	stored, _ := s.openRepo(s.w.bucket, lives.Master, true)
 	isOwn := func(e repo.Entry) bool { return e.Timeline == r.Timeline }
-	return r.State == record.Recording && !slices.ContainsFunc(must(stored.Catalog(s.ctx)).Backups(), isOwn)
+	return r.State == recorder.Recording && !slices.ContainsFunc(must(stored.Catalog(s.ctx)).Backups(), isOwn)
 }
 
 // daemonAlarms stands in for the findings that only stewardd has.

@@ -14,9 +14,9 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/integration/sim/memstore"
+	"etcd-steward/integration/storetest"
 )
 
 // The invariants, as violations name them.
@@ -166,10 +166,10 @@ func (w *world) storm(ctx context.Context) (end func()) {
 		stormy: true,
 		crash:  oneOf(w.scheduler, 0, 0.003, 0.01, 0.03),
 		store: memstore.Trouble{
-			Chance: map[faults.Fault]float64{}, ListLag: oneOf(w.scheduler, 0, 0, 3*time.Second),
+			Chance: map[storetest.Fault]float64{}, ListLag: oneOf(w.scheduler, 0, 0, 3*time.Second),
 		},
 	}
-	for _, f := range faults.All() {
+	for _, f := range storetest.AllFaults() {
 		w.store.Chance[f] = oneOf(w.scheduler, 0, 0, 0.005, 0.03)
 	}
 	w.bucket.SetTrouble(w.store)

@@ -13,10 +13,10 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/changestest"
 )
 
 const (
@@ -125,9 +125,9 @@ func (e *etcd) hashKV() uint32 {
 	return h.Sum32()
 }
 
-func (e *etcd) leaseList() (all []changes.Lease) {
+func (e *etcd) leaseList() (all []changelog.Lease) {
 	for _, id := range slices.Sorted(maps.Keys(e.leases)) {
-		all = append(all, changes.Lease{ID: id, Granted: eventTTL})
+		all = append(all, changelog.Lease{ID: id, Granted: eventTTL})
 	}
 	return all
 }

@@ -13,17 +13,15 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/continuity"
-	"etcd-steward/internal/backup/logindex"
+	"etcd-steward/integration/repotest"
 )
 
 // The intervals are stewardd's defaults.
@@ -43,15 +41,15 @@ type recorder struct {
 	result *Repository
 	repo   *repo.Repo
 	to     []age.Recipient
-	sealer *changes.SealWriter
+	sealer *changelog.SealWriter
 	sealed bytes.Buffer
-	index  logindex.Builder
+	index  changelog.IndexBuilder
 
 	// The open segment. The last change of a revision is known only when the next revision begins.
-	records []changes.Record
-	last    changes.TimeMark
+	records []changelog.Record
+	last    changelog.TimeMark
 	marked  time.Time
-	listed  []changes.Lease
+	listed  []changelog.Lease
 	check   []byte // the events of the last stored revision
 }
 
@@ -65,7 +63,7 @@ func newRecorder(ctx context.Context, r *Repository, e *etcd) (rec *recorder, er
 		return nil, err
 	}
 	rec.to = []age.Recipient{to}
-	rec.sealer, err = changes.NewSealWriter(&rec.sealed, nil)
+	rec.sealer, err = changelog.NewSealWriter(&rec.sealed, nil)
 	return rec, err
 }
 
@@ -83,7 +81,7 @@ func (r *recorder) run(ctx context.Context, o Options) error {
 	}
 	for t := o.End.Add(-time.Minute); t.After(began); t = t.Add(-proofEvery) {
 		r.at(t, func() {
-			r.records = append(r.records, changes.Record{Kind: changes.KindProof, Proof: changes.Proof{
+			r.records = append(r.records, changelog.Record{Kind: changelog.KindProof, Proof: changelog.Proof{
 				Revision: r.rev, CompactRevision: r.compacted, Hash: r.hashKV(),
 				MemberID: memberID, Time: r.now,
 			}})
@@ -99,7 +97,7 @@ func (r *recorder) run(ctx context.Context, o Options) error {
 	}
 	info, err := r.writeFile(ctx, r.result.Database())
 	r.result.Revision, r.result.DatabaseSize, r.result.Keys = r.rev, info.Size, info.Keys
-	return cmp.Or(err, r.storeSummary(ctx), r.repo.Marks().PutRecorded(ctx, marks.Recorded{
+	return cmp.Or(err, r.storeSummary(ctx), r.repo.Marks().PutRecorded(ctx, coord.Recorded{
 		Timeline: r.result.Timeline, From: from, Highest: r.rev, Through: r.rev, Time: r.now,
 		Check: r.rev, CheckSHA256: sha256.Sum256(r.check), RaftTerm: raftTerm, AuthRevision: 1,
 		Host: host, Steward: stewardVersion,
@@ -119,38 +117,38 @@ func (r *recorder) addEvent(ev revision.Record) {
 	if ev.Sub == 0 && r.last.Time.Sub(r.marked) >= markEvery {
 		r.addTimeMark()
 	}
-	r.records = append(r.records, changes.Record{Kind: changes.KindEvent, Event: ev})
-	r.last = changes.TimeMark{Revision: ev.Revision, Time: r.now}
+	r.records = append(r.records, changelog.Record{Kind: changelog.KindEvent, Event: ev})
+	r.last = changelog.TimeMark{Revision: ev.Revision, Time: r.now}
 }
 
 func (r *recorder) addTimeMark() {
-	r.records, r.marked = append(r.records, changes.Record{Kind: changes.KindTime, Time: r.last}), r.last.Time
+	r.records, r.marked = append(r.records, changelog.Record{Kind: changelog.KindTime, Time: r.last}), r.last.Time
 }
 
 // storeSegment closes the open segment, which begins at a revision.
 func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) error {
 	r.addTimeMark()
 	if leases := r.leaseList(); !slices.Equal(leases, r.listed) {
-		r.listed, r.records = leases, append(r.records, changes.Record{
-			Kind:   changes.KindLeases,
-			Leases: changes.Leases{Revision: r.rev, Time: r.now, Complete: true, Leases: leases},
+		r.listed, r.records = leases, append(r.records, changelog.Record{
+			Kind:   changelog.KindLeases,
+			Leases: changelog.Leases{Revision: r.rev, Time: r.now, Complete: true, Leases: leases},
 		})
 	}
-	v, facts := Volume{Segments: 1}, map[revision.Revision]continuity.Fact{}
+	v, facts := Volume{Segments: 1}, map[revision.Revision]timeline.Fact{}
 	r.check = r.check[:0]
 	for _, rec := range r.records {
-		if ev := rec.Event; rec.Kind == changes.KindEvent {
+		if ev := rec.Event; rec.Kind == changelog.KindEvent {
 			v.Events, v.RawBytes = v.Events+1, v.RawBytes+int64(len(ev.Value))
-			if ev.Sub == 0 && ev.Revision > r.rev-continuity.SpanMax {
-				facts[ev.Revision] = continuity.RecordOf(ev)
+			if ev.Sub == 0 && ev.Revision > r.rev-timeline.SpanMax {
+				facts[ev.Revision] = timeline.RecordFact(ev)
 			}
 			if ev.Revision == r.rev {
-				r.check = changes.AppendEvent(r.check, ev)
+				r.check = changelog.AppendEvent(r.check, ev)
 			}
 		}
 	}
 	line := r.result.Timeline
-	err := r.sealRecords(changes.Header{
+	err := r.sealRecords(changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, First: first, Last: r.rev, Events: v.Events,
 		EtcdVersion: etcdVersion, Host: host, Steward: stewardVersion, Created: r.now,
 	})
@@ -162,8 +160,8 @@ func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) er
 	if r.rev > r.result.Newest().Database.Revision {
 		r.result.Needed.add(v)
 	}
-	span, _ := continuity.SpanOf(first, r.rev, func(at object.Revision) continuity.Fact { return facts[at] })
-	id := continuity.SegmentID(r.now, span, facts[r.rev], int64(len(r.live)))
+	span, _ := timeline.SpanFact(first, r.rev, func(at object.Revision) timeline.Fact { return facts[at] })
+	id := timeline.NewSegmentID(r.now, span, facts[r.rev], int64(len(r.live)))
 	key := object.SegmentKey(line, first, r.rev, id, true)
 	s := object.Segment{
 		Timeline: line, First: first, Last: r.rev, ID: id, Key: key, Size: v.StoredBytes, Encrypted: true,
@@ -186,12 +184,12 @@ func (v *Volume) add(w Volume) {
 	v.RawBytes, v.StoredBytes = v.RawBytes+w.RawBytes, v.StoredBytes+w.StoredBytes
 }
 
-func (r *recorder) sealRecords(h changes.Header) error {
+func (r *recorder) sealRecords(h changelog.Header) error {
 	r.sealed.Reset()
 	if err := r.sealer.Reset(&r.sealed, r.to); err != nil {
 		return err
 	}
-	enc, err := changes.NewEncoder(r.sealer, h)
+	enc, err := changelog.NewEncoder(r.sealer, h)
 	if err != nil {
 		return err
 	}
@@ -230,10 +228,10 @@ func (r *recorder) storeSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: object.NewSnapshotID(r.now), Cluster: Cluster, Timeline: r.result.Timeline,
 		Database: verify.Database(info, object.SHA256(sum.Sum(nil))),
-		Source: manifest.Source{
+		Source: object.Source{
 			EtcdVersion: etcdVersion, MemberID: fmt.Sprintf("%016x", memberID), Quorum: true, RaftTerm: raftTerm,
 			RaftIndex: raftIndex + uint64(r.rev), Host: host, Steward: stewardVersion,
 		},

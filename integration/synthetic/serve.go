@@ -16,14 +16,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
 
 // CopyTo copies the repository to a directory store, or below the directory of a running versitygw. If
 // members are passed, the copy's snapshots are of a cluster with those members.
-func (r *Repository) CopyTo(ctx context.Context, dir string, members ...manifest.ClusterMember) error {
+func (r *Repository) CopyTo(ctx context.Context, dir string, members ...object.ClusterMember) error {
 	if err := os.CopyFS(dir, os.DirFS(r.Store())); err != nil {
 		return err
 	}
@@ -54,7 +53,7 @@ func (r *Repository) CopyTo(ctx context.Context, dir string, members ...manifest
 }
 
 // CopyToS3 copies the repository to the server's URL.
-func (r *Repository) CopyToS3(ctx context.Context, s3 *lab.S3, members ...manifest.ClusterMember) error {
+func (r *Repository) CopyToS3(ctx context.Context, s3 *lab.S3, members ...object.ClusterMember) error {
 	return r.CopyTo(ctx, filepath.Join(s3.Dir, strings.TrimPrefix(s3.URL(), "s3://")), members...)
 }
 

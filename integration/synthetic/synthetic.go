@@ -23,11 +23,9 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/lab"
 )
 
@@ -69,7 +67,7 @@ type Repository struct {
 	// BeforeDeletion is the last revision at which the namespace shop was active.
 	BeforeDeletion object.Revision
 	// Snapshots are in the order of their revisions.
-	Snapshots []*manifest.Manifest
+	Snapshots []*object.Manifest
 	// Log counts all segments, and Needed those with changes after the newest snapshot.
 	Log, Needed Volume
 	// DatabaseSize and Keys are those of Database.
@@ -90,7 +88,7 @@ func (r *Repository) IdentityFile() string { return filepath.Join(r.Dir, "identi
 func (r *Repository) Database() string { return filepath.Join(r.Dir, "source.db") }
 
 // Newest returns the newest snapshot.
-func (r *Repository) Newest() *manifest.Manifest { return r.Snapshots[len(r.Snapshots)-1] }
+func (r *Repository) Newest() *object.Manifest { return r.Snapshots[len(r.Snapshots)-1] }
 
 func (o Options) withDefaults() Options {
 	o.SnapshotEvery = cmp.Or(o.SnapshotEvery, 6*time.Hour)
@@ -173,7 +171,7 @@ func (r *Repository) openSigning(ctx context.Context, dir string, now func() tim
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	signer, err := keyfile.LoadOrCreate(filepath.Join(r.Dir, "signing-key"))
+	signer, err := trust.LoadOrCreateSigner(filepath.Join(r.Dir, "signing-key"))
 	if err != nil {
 		return nil, err
 	}

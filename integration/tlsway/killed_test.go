@@ -17,7 +17,7 @@ func TestKilled(t *testing.T) {
 	o := newOrdeal(t, "3.6", assorted)
 	for i, count := range []int{5, 2, 5} {
 		if planKinds[i] == rollout.RotateLeaf {
-			o.openTrial(rollout.RotateLeaf, "").rollBackFrom(rollout.Install)
+			o.openTrial(rollout.RotateLeaf, "").rollBackFrom(rollout.ActionInstall)
 		}
 		tr := o.openTrial(planKinds[i], "")
 		points := tr.pointsAt(journaled)
@@ -68,7 +68,7 @@ func (tr *trial) killAt(points []string, absence time.Duration) {
 		if done && restartsMember(p.step) && p.step.Name == beforeLeader {
 			delay = absence
 		}
-		if done && p.step.Action == rollout.Verify && p.machine == 0 {
+		if done && p.step.Action == rollout.ActionVerify && p.machine == 0 {
 			tr.lines[0] += " " + tr.ID // if the plan is done, the same command would propose the next one
 		}
 		tr.postAfter(delay, func() { tr.startCommand(p.machine) })

@@ -103,15 +103,15 @@ func (o *ordeal) writeAs(clients ...client) {
 // followPlan gives the writers other files when docs/operate/tls.md asks for it.
 func (o *ordeal) followPlan(p point) {
 	switch p.moment + " " + p.step.Action {
-	case "before do " + rollout.SwitchClients:
+	case "before do " + rollout.ActionSwitchClients:
 		o.writeAs(plaintext, oldOnly)
-	case "before do " + rollout.AwaitClients, "before undo " + rollout.ConfirmTrust:
+	case "before do " + rollout.ActionAwaitClients, "before undo " + rollout.ActionConfirmTrust:
 		o.writeAs(oldOnly)
-	case "before undo " + rollout.Serve:
+	case "before undo " + rollout.ActionServe:
 		o.writeAs(plaintext)
-	case "before do " + rollout.ConfirmTrust:
+	case "before do " + rollout.ActionConfirmTrust:
 		o.writeAs(client{"both", "old"})
-	case "before do " + rollout.ConfirmCertificates:
+	case "before do " + rollout.ActionConfirmCertificates:
 		o.writeAs(client{"both", "new"})
 	}
 }

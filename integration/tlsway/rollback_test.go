@@ -17,7 +17,7 @@ func TestRolledBack(t *testing.T) {
 	lab.Soak(t)
 	t.Run("enable", func(t *testing.T) {
 		o := newOrdeal(t, "3.6", assorted).withDaemon()
-		o.openTrial(rollout.Enable, safeFlags).rollBackFrom(rollout.AwaitClients)
+		o.openTrial(rollout.Enable, safeFlags).rollBackFrom(rollout.ActionAwaitClients)
 		o.rollBackFromAll(rollout.Enable)
 	})
 	for name, kind := range map[string]string{"leaf": rollout.RotateLeaf, "ca": rollout.RotateCA} {
@@ -33,7 +33,7 @@ func (o *ordeal) rollBackFromAll(kind string) {
 	for i := 0; ; i++ {
 		tr := o.openTrial(kind, "")
 		left := tr.phases()[i:]
-		if tr.rollBackFrom(left[0]); len(left) == 1 || left[1] == rollout.Require {
+		if tr.rollBackFrom(left[0]); len(left) == 1 || left[1] == rollout.ActionRequire {
 			return
 		}
 	}
@@ -69,13 +69,13 @@ func (tr *trial) rollBackFrom(phase string) {
 // refuseRollback completes `tls enable`, and tries a rollback each time that a member has dropped plaintext.
 func (tr *trial) refuseRollback() {
 	tr.onPoint = func(p point) {
-		if p.moment != "after local done" || p.step.Action != rollout.Require {
+		if p.moment != "after local done" || p.step.Action != rollout.ActionRequire {
 			return
 		}
 		before := tr.snapshot()
 		tr.killCommand(p.machine)
 		r := tr.net.Machines[p.machine].Run(tr.t.Context(), "steward", "plan", "rollback", tr.ID, "--yes")
-		if fail.Code(r.Code) != fail.Unsafe || !strings.Contains(r.Stderr, rollout.Require) {
+		if fail.Code(r.Code) != fail.Unsafe || !strings.Contains(r.Stderr, rollout.ActionRequire) {
 			tr.t.Fatalf("the rollback %v was not refused: %v", p, r)
 		}
 		tr.logf("%s", r.Stderr)

@@ -230,7 +230,7 @@ func (tr *trial) someStep(phase string) string {
 
 func restartsMember(s plan.Step) bool {
 	return slices.Contains([]string{
-		rollout.Serve, rollout.SwitchPeers, rollout.Require,
-		rollout.Trust, rollout.Reconnect, rollout.Distrust,
+		rollout.ActionServe, rollout.ActionSwitchPeers, rollout.ActionRequire,
+		rollout.ActionTrust, rollout.ActionReconnect, rollout.ActionDistrust,
 	}, s.Action)
 }

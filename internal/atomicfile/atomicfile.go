@@ -1,5 +1,3 @@
-// Package atomicfile makes files and renames durable. A file appears whole or not at all, and after a return
-// without an error it is on disk.
 package atomicfile
 
 import (

@@ -89,7 +89,7 @@ type tie struct{ from, to string }
 var ties = []tie{
 	// A survey counts votes as plans do.
 	{"internal/probe", "membership/quorum"},
-	// The released API of membership has config.Cluster and config.TLS, and the methods of config.Cluster
+	// The released API of membership has config.Cluster and host.ClientTLS, and the methods of config.Cluster
 	// return types of backup. TestGoAPI refuses to move any of them, even behind an alias.
 	{"membership/operate", "internal/config"},
 	{"membership/pki/check/collect", "internal/config"},

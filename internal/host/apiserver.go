@@ -7,18 +7,18 @@ import (
 	"strings"
 
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // MainEtcdServers returns the etcd endpoints that an API server uses by default.
 func (w *Workload) MainEtcdServers() []string {
-	return etcdconf.Split(w.Settings["etcd-servers"].Value)
+	return conf.SplitList(w.Settings["etcd-servers"].Value)
 }
 
 // EtcdServers also returns the endpoints that --etcd-servers-overrides sets for single resources.
 func (w *Workload) EtcdServers() []string {
 	all := w.MainEtcdServers()
-	for _, override := range etcdconf.Split(w.Settings["etcd-servers-overrides"].Value) {
+	for _, override := range conf.SplitList(w.Settings["etcd-servers-overrides"].Value) {
 		_, urls, _ := strings.Cut(override, "#")
 		for url := range strings.SplitSeq(urls, ";") {
 			if url != "" && !slices.Contains(all, url) {
@@ -31,7 +31,7 @@ func (w *Workload) EtcdServers() []string {
 
 // Serves reports whether an etcd of this machine answers clients at one of the URLs.
 func (w *Workload) Serves(urls []string) bool {
-	advertised := etcdconf.Split(w.Settings["advertise-client-urls"].Value)
+	advertised := conf.SplitList(w.Settings["advertise-client-urls"].Value)
 	for _, own := range slices.Concat(w.ClientURLs(), advertised) {
 		listen, err := url.Parse(own)
 		if err != nil {
@@ -76,7 +76,7 @@ func (m *Machine) MainEtcd() *Workload {
 // etcd, as in "/events".
 func (w *Workload) Overrides(m *Machine) (resources []string) {
 	for _, p := range m.Part("kube-apiserver") {
-		for _, override := range etcdconf.Split(p.Settings["etcd-servers-overrides"].Value) {
+		for _, override := range conf.SplitList(p.Settings["etcd-servers-overrides"].Value) {
 			resource, urls, _ := strings.Cut(override, "#")
 			if w.Serves(strings.Split(urls, ";")) && !slices.Contains(resources, resource) {
 				resources = append(resources, resource)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // TestMentions: who on this machine names a member that goes.
@@ -38,7 +38,7 @@ func TestMainEtcd(t *testing.T) {
 		t.Errorf("%s listens on loopback only, which the API server does not use", e.Name)
 	}
 	for i, at := range []string{"https://10.0.0.11:2379", "https://10.0.0.11:2381"} {
-		m.Etcds[i].Settings["advertise-client-urls"] = etcdconf.Setting{Value: at}
+		m.Etcds[i].Settings["advertise-client-urls"] = conf.Setting{Value: at}
 	}
 	main := m.MainEtcd()
 	if main == nil || main.Name != "etcd" || main.Overrides(m) != nil {

@@ -9,17 +9,15 @@ import (
 	"strings"
 
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // finder collects the result of Detect.
 type finder struct {
 	cmdline.Resolver
 	m          *Machine
-	specifiers unit.Specifiers
-	kubelet    etcdconf.Settings // the flags of the machine's kubelet
+	specifiers conf.Specifiers
+	kubelet    conf.Settings // the flags of the machine's kubelet
 }
 
 func newFinder(m *Machine) *finder {
@@ -34,7 +32,7 @@ func Detect(root string) *Machine {
 		root = "/"
 	}
 	f := newFinder(&Machine{Root: root})
-	f.m.Hostname, f.specifiers = f.hostname(), unit.MachineSpecifiers(f.Tree)
+	f.m.Hostname, f.specifiers = f.hostname(), conf.MachineSpecifiers(f.Tree)
 	f.findUnits()
 	f.m.Manifests, f.m.ManifestCheck = f.manifestDir(), f.manifestCheck()
 	f.findPods()
@@ -86,10 +84,10 @@ func (f *finder) addProcess(w Workload, p cmdline.Process) {
 	args := p.Launch.Args
 	switch {
 	case p.Program == "kubelet":
-		w.Settings = etcdconf.KubeFlags(args)
+		w.Settings = conf.KubeFlags(args)
 		f.kubelet, f.m.Kubelet = w.Settings, &w
 	case p.Program != "etcd":
-		w.Settings = etcdconf.KubeFlags(args)
+		w.Settings = conf.KubeFlags(args)
 		f.m.Parts = append(f.m.Parts, w)
 	case len(args) > 0 && (args[0].Text == "gateway" || args[0].Text == "grpc-proxy"):
 		// etcd's program, but no member
@@ -100,14 +98,14 @@ func (f *finder) addProcess(w Workload, p cmdline.Process) {
 
 func (f *finder) addEtcd(e Workload) {
 	given := e.Launch.Given
-	e.Etcdctl = etcdconf.Settings{}
+	e.Etcdctl = conf.Settings{}
 	for name, s := range given.Env {
 		if strings.HasPrefix(name, "ETCDCTL_") && s.Value != "" {
 			e.Etcdctl[name] = s
 		}
 	}
 	var err error
-	e.Settings, e.Ignored, err = given.Settings(func(inside string) (etcdconf.Settings, error) {
+	e.Settings, e.Ignored, err = given.Settings(func(inside string) (conf.Settings, error) {
 		outside, err := e.HostPath(inside)
 		if err != nil {
 			return nil, err
@@ -118,15 +116,15 @@ func (f *finder) addEtcd(e Workload) {
 			return nil, err
 		}
 		e.AddFiles(outside)
-		return etcdconf.ReadYAML(text, outside)
+		return conf.ReadEtcdYAML(text, outside)
 	})
 	if e.Settings == nil {
-		e.Settings = etcdconf.Settings{}
+		e.Settings = conf.Settings{}
 	}
 	if err != nil {
 		file := cmp.Or(e.Config, e.File())
 		f.noteProblem(file, err)
-		if !tree.Missing(err) {
+		if !conf.IsMissing(err) {
 			e.Unclear = fmt.Errorf("%s: %w", file, err)
 		}
 	}
@@ -152,7 +150,7 @@ func (f *finder) checkDangers(e *Workload) {
 	if e.Config == "" {
 		for _, flag := range e.Launch.Shadowed() {
 			f.noteProblem(e.File(), fmt.Errorf("--%s and %s are both set: etcd 3.4 and later refuse to start",
-				flag, etcdconf.Variable(flag)))
+				flag, conf.FlagVariable(flag)))
 		}
 	}
 	if s := e.Settings[forceFlag]; s.On() {
@@ -166,7 +164,7 @@ func (f *finder) checkDangers(e *Workload) {
 // be lost.
 func (w *Workload) checkRewritten() {
 	sources := []string{w.Config}
-	for _, flag := range etcdconf.Vital {
+	for _, flag := range conf.VitalSettings {
 		sources = append(sources, w.Settings[flag].Source)
 	}
 	for _, file := range sources {
@@ -178,10 +176,10 @@ func (w *Workload) checkRewritten() {
 
 // merge adds another command line with which the unit may run etcd. Settings that differ become unclear.
 func (w *Workload) merge(other *Workload) {
-	unclear := etcdconf.Setting{Unclear: "which of several commands of " + w.Name + " runs"}
+	unclear := conf.Setting{Unclear: "which of several commands of " + w.Name + " runs"}
 	for flag := range other.Settings {
 		if _, ok := w.Settings[flag]; !ok {
-			w.Settings[flag] = etcdconf.Setting{}
+			w.Settings[flag] = conf.Setting{}
 		}
 	}
 	dir, err := w.DataDir()

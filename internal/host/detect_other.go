@@ -7,8 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // findContainers adds the etcds that a container engine alone keeps running.
@@ -89,7 +88,7 @@ func (f *finder) findSupervisors() {
 func (f *finder) supervisesEtcd(file, text string) bool {
 	runsEtcd := func(dir string, words ...string) bool {
 		some, err := f.Follow(cmdline.Process{}, cmdline.Launch{
-			Given: etcdconf.Given{Args: etcdconf.FromScript(file, words), Dir: dir},
+			Given: conf.Given{Args: conf.FromScript(file, words), Dir: dir},
 		})
 		var about *cmdline.EtcdError
 		return errors.As(err, &about) ||
@@ -103,7 +102,7 @@ func (f *finder) supervisesEtcd(file, text string) bool {
 		if lineStartsEtcd(line) || cmdline.HasEtcdFlags(line) && !strings.HasPrefix(line, "#") {
 			return true
 		}
-		words, err := unit.Words(commandOf(line))
+		words, err := conf.UnitWords(commandOf(line))
 		if err != nil {
 			continue
 		}

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/yamledit"
+	"etcd-steward/internal/host/conf"
 )
 
 // The default directories of the kubelet's static pods: kubeadm's and RKE2's.
@@ -30,13 +29,13 @@ func (f *finder) kubeletConfig(fields ...string) string {
 	if err != nil {
 		return ""
 	}
-	d, err := yamledit.Parse(text)
+	d, err := conf.ParseYAML(text)
 	if err != nil {
 		return ""
 	}
 	for _, field := range fields {
-		if n := yamledit.Field(d.Root, strings.Split(field, ".")...); n != nil && yamledit.Text(n) != "" {
-			return yamledit.Text(n)
+		if n := conf.YAMLField(d.Root, strings.Split(field, ".")...); n != nil && conf.YAMLText(n) != "" {
+			return conf.YAMLText(n)
 		}
 	}
 	return ""
@@ -102,7 +101,7 @@ func (m *Machine) StaticPods() (all []string) {
 // PodInManifest returns the namespace and name of the pod in a manifest; "" if it has none.
 func PodInManifest(manifest []byte) string {
 	var pod cmdline.Pod
-	err := yamledit.Decode(manifest, &pod)
+	err := conf.DecodeYAML(manifest, &pod)
 	if err != nil || pod.Metadata.Name == "" {
 		return ""
 	}
@@ -161,7 +160,7 @@ func (f *finder) findPods() {
 				err = f.addManifest(last.text, last.file, home)
 			}
 			running[key] = from == dir
-			if err != nil && !tree.Missing(err) {
+			if err != nil && !conf.IsMissing(err) {
 				f.noteProblem(last.file, err)
 			}
 			if len(files) > 1 && from == dir && len(f.m.Etcds) > before {
@@ -186,7 +185,7 @@ func (f *finder) noteCopies(e *Workload, files []podFile) {
 // held.
 func (f *finder) addManifest(text []byte, file, home string) error {
 	var pod cmdline.Pod
-	if err := yamledit.Decode(text, &pod); err != nil {
+	if err := conf.DecodeYAML(text, &pod); err != nil {
 		return fmt.Errorf("parse the manifest: %w", err)
 	}
 	for i, c := range pod.Spec.Containers {

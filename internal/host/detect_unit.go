@@ -10,23 +10,21 @@ import (
 	"strings"
 
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // maxServices bounds how many units are read.
 const maxServices = 4096
 
 func (f *finder) findUnits() {
-	names := unit.Services(f.Tree)
-	index := unit.NewIndex(f.Tree)
+	names := conf.Services(f.Tree)
+	index := conf.NewUnitIndex(f.Tree)
 	for _, name := range names[:min(len(names), maxServices)] {
 		s, err := index.Load(name)
 		switch {
 		case err == nil:
 			f.addUnit(index, s)
-		case tree.Missing(err) && s.Path == "":
+		case conf.IsMissing(err) && s.Path == "":
 		case isEtcdService(s) || cmdline.IsProgram(strings.TrimSuffix(name, ".service")):
 			files := s.Files()
 			f.noteProblem(files[len(files)-1], err)
@@ -35,8 +33,8 @@ func (f *finder) findUnits() {
 }
 
 // addUnit adds a unit if it runs one of the programs.
-func (f *finder) addUnit(index *unit.Index, s *unit.Service) {
-	sp := unit.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers).With(unit.Specifiers{
+func (f *finder) addUnit(index *conf.UnitIndex, s *conf.Service) {
+	sp := conf.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers).With(conf.Specifiers{
 		'y': s.Path, 'Y': path.Dir(s.Path),
 	})
 	env, envFiles := index.Environment(s, sp)
@@ -48,25 +46,25 @@ func (f *finder) addUnit(index *unit.Index, s *unit.Service) {
 	w := Workload{
 		Name: strings.TrimSuffix(s.Name, ".service"), Kind: Unit, Unit: s.Name,
 		Held: s.Masked || isHeld(s),
-		User: unit.Last(s.Entries, "Service", "User"), Group: unit.Last(s.Entries, "Service", "Group"),
-		Service: &unit.Resolved{Service: s, Run: command, Env: env, EnvFiles: envFiles},
+		User: conf.LastValue(s.Entries, "Service", "User"), Group: conf.LastValue(s.Entries, "Service", "Group"),
+		Service: &conf.ResolvedService{Service: s, Run: command, Env: env, EnvFiles: envFiles},
 	}
 	p := cmdline.Process{Files: s.Files()}
-	l := cmdline.Launch{Given: etcdconf.Given{Env: etcdconf.Settings{}}}
+	l := cmdline.Launch{Given: conf.Given{Env: conf.Settings{}}}
 	for name, v := range env {
 		l.Env[name] = unitVariable(name, v)
 	}
 	l.Args = unitArguments(w.Service, l.Env)
 	l.Dir, l.DirUnclear = workingDir(f.Tree, s, sp)
 	for _, before := range s.Before(env, sp) {
-		p.Before = append(p.Before, etcdconf.FromScript(s.Path, argumentTexts(before)))
+		p.Before = append(p.Before, conf.FromScript(s.Path, argumentTexts(before)))
 	}
 	all, err := f.Follow(p, l)
 	if err == nil && len(all) == 0 {
 		program := command.Args[0].Text
 		err = errors.New("unknown program " + program)
 		script := cmdline.IsShell(cmdline.ProgramOf(program)) &&
-			unit.Last(s.Entries, "Service", "Type") == "oneshot"
+			conf.LastValue(s.Entries, "Service", "Type") == "oneshot"
 		if (!isEtcdService(s) || script) && !wrapsEtcd(argumentTexts(command.Args[1:])) {
 			return
 		}
@@ -93,12 +91,12 @@ func (f *finder) addUnit(index *unit.Index, s *unit.Service) {
 // HoldCondition is the file that the drop-in of a held unit demands. It never exists.
 const HoldCondition = "/run/steward/no-longer-held"
 
-func isHeld(s *unit.Service) bool {
-	return slices.ContainsFunc(unit.List(s.Entries, "Unit", "AssertPathExists"),
-		func(e unit.Entry) bool { return e.Value == HoldCondition })
+func isHeld(s *conf.Service) bool {
+	return slices.ContainsFunc(conf.ListEntries(s.Entries, "Unit", "AssertPathExists"),
+		func(e conf.UnitEntry) bool { return e.Value == HoldCondition })
 }
 
-func argumentTexts(args []unit.Argument) []string {
+func argumentTexts(args []conf.UnitArgument) []string {
 	all := make([]string, 0, len(args))
 	for _, a := range args {
 		all = append(all, a.Text)
@@ -107,7 +105,7 @@ func argumentTexts(args []unit.Argument) []string {
 }
 
 // checkEnvironment notes variables and files of a unit that are unclear or cannot be read.
-func (f *finder) checkEnvironment(s *unit.Resolved, all []cmdline.Process) {
+func (f *finder) checkEnvironment(s *conf.ResolvedService, all []cmdline.Process) {
 	for _, name := range slices.Sorted(maps.Keys(s.Env)) {
 		v := s.Env[name]
 		if v.Err != nil {
@@ -128,7 +126,7 @@ func (f *finder) checkEnvironment(s *unit.Resolved, all []cmdline.Process) {
 			if file.Err == nil {
 				p.AddFiles(file.Path)
 				f.checkIgnored(file)
-			} else if !file.Optional || !tree.Missing(file.Err) {
+			} else if !file.Optional || !conf.IsMissing(file.Err) {
 				f.NoteUnread(p, file.Path, file.Err)
 			}
 		}
@@ -137,7 +135,7 @@ func (f *finder) checkEnvironment(s *unit.Resolved, all []cmdline.Process) {
 }
 
 // checkIgnored notes etcd's variables in a file that systemd ignores.
-func (f *finder) checkIgnored(file unit.EnvironmentFile) {
+func (f *finder) checkIgnored(file conf.EnvironmentFile) {
 	for _, name := range file.Ignored {
 		if bare, marked := strings.CutPrefix(name, "\ufeff"); marked && strings.HasPrefix(bare, "ETCD") {
 			f.noteProblem(file.Path, fmt.Errorf(
@@ -150,12 +148,12 @@ func (f *finder) checkIgnored(file unit.EnvironmentFile) {
 	}
 }
 
-func unitVariable(name string, v unit.Variable) etcdconf.Setting {
-	s := etcdconf.Setting{
-		Value: v.Value, Source: v.File, Origin: etcdconf.Origin{Kind: etcdconf.InEnvironment, Name: name},
+func unitVariable(name string, v conf.ServiceVariable) conf.Setting {
+	s := conf.Setting{
+		Value: v.Value, Source: v.File, Origin: conf.Origin{Kind: conf.InEnvironment, Name: name},
 	}
 	if v.EnvFile {
-		s.Origin.Kind = etcdconf.InEnvFile
+		s.Origin.Kind = conf.InEnvFile
 	}
 	if v.Err != nil {
 		s.Value, s.Unclear = "", v.Err.Error()
@@ -164,17 +162,17 @@ func unitVariable(name string, v unit.Variable) etcdconf.Setting {
 }
 
 // workingDir returns the working directory of a unit's process, or why it is unknown.
-func workingDir(t tree.Tree, s *unit.Service, sp unit.Specifiers) (dir, unclear string) {
-	dir, err := sp.Expand(strings.TrimPrefix(unit.Last(s.Entries, "Service", "WorkingDirectory"), "-"))
+func workingDir(t conf.Tree, s *conf.Service, sp conf.Specifiers) (dir, unclear string) {
+	dir, err := sp.Expand(strings.TrimPrefix(conf.LastValue(s.Entries, "Service", "WorkingDirectory"), "-"))
 	switch {
 	case err != nil:
 		return "/", err.Error()
 	case dir == "~":
-		user := unit.Last(s.Entries, "Service", "User")
+		user := conf.LastValue(s.Entries, "Service", "User")
 		if user == "" {
 			user = "root"
 		}
-		if home := unit.Home(t, user); home != "" {
+		if home := conf.HomeDir(t, user); home != "" {
 			return home, ""
 		}
 		return "/", "WorkingDirectory=~"
@@ -185,7 +183,7 @@ func workingDir(t tree.Tree, s *unit.Service, sp unit.Specifiers) (dir, unclear 
 }
 
 // noteUnit notes a unit with an error if it seems to run one of the programs.
-func (f *finder) noteUnit(s *unit.Service, err error) {
+func (f *finder) noteUnit(s *conf.Service, err error) {
 	var about *cmdline.EtcdError
 	program := programIn(s)
 	switch {
@@ -198,8 +196,8 @@ func (f *finder) noteUnit(s *unit.Service, err error) {
 }
 
 // programIn returns the first word of a unit's command that is one of the programs.
-func programIn(s *unit.Service) string {
-	for _, e := range unit.List(s.Entries, "Service", "ExecStart") {
+func programIn(s *conf.Service) string {
+	for _, e := range conf.ListEntries(s.Entries, "Service", "ExecStart") {
 		for _, word := range strings.FieldsFunc(e.Value,
 			func(r rune) bool { return strings.ContainsRune(" \t'\"", r) }) {
 			name := cmdline.ProgramOf(strings.TrimLeft(word, "@-:+!|"))
@@ -212,9 +210,9 @@ func programIn(s *unit.Service) string {
 }
 
 // isEtcdService reports whether a service is named as an etcd, and keeps running.
-func isEtcdService(s *unit.Service) bool {
-	return cmdline.NamedEtcd(s.Name) && (unit.Last(s.Entries, "Service", "Type") != "oneshot" ||
-		unit.Last(s.Entries, "Service", "RemainAfterExit") != "")
+func isEtcdService(s *conf.Service) bool {
+	return cmdline.NamedEtcd(s.Name) && (conf.LastValue(s.Entries, "Service", "Type") != "oneshot" ||
+		conf.LastValue(s.Entries, "Service", "RemainAfterExit") != "")
 }
 
 // wrapsEtcd reports whether a command seems to run etcd by another program.
@@ -224,18 +222,18 @@ func wrapsEtcd(words []string) bool {
 
 // unitArguments returns the arguments of ExecStart= with their origins. That of --flag=${VARIABLE} is the
 // variable's.
-func unitArguments(s *unit.Resolved, env etcdconf.Settings) []etcdconf.Argument {
+func unitArguments(s *conf.ResolvedService, env conf.Settings) []conf.Argument {
 	absent := "" // an environment file without which systemd does not start the unit
 	for _, file := range s.EnvFiles {
-		if file.Err != nil && (!file.Optional || !tree.Missing(file.Err)) {
+		if file.Err != nil && (!file.Optional || !conf.IsMissing(file.Err)) {
 			absent = file.Path
 		}
 	}
-	args := make([]etcdconf.Argument, 0, len(s.Run.Args))
+	args := make([]conf.Argument, 0, len(s.Run.Args))
 	for i, a := range s.Run.Args {
-		arg := etcdconf.Argument{
+		arg := conf.Argument{
 			Text: a.Text, Source: s.Run.Entry.File,
-			Origin: etcdconf.Origin{Kind: etcdconf.InCommand, Word: a.Word, Index: i},
+			Origin: conf.Origin{Kind: conf.InCommand, Word: a.Word, Index: i},
 		}
 		for _, name := range a.Variables {
 			if v, ok := env[name]; v.Unclear != "" {
@@ -246,7 +244,7 @@ func unitArguments(s *unit.Resolved, env etcdconf.Settings) []etcdconf.Argument 
 		}
 		if len(a.Variables) > 0 {
 			name := a.Variables[0]
-			arg.Origin.Kind, arg.Origin.Name, arg.Origin.Part = etcdconf.InVariable, name, a.Part
+			arg.Origin.Kind, arg.Origin.Name, arg.Origin.Part = conf.InVariable, name, a.Part
 			if v, ok := env[name]; ok {
 				arg.Source = v.Source
 				value := a.Word.Text

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/term"
 )
 
@@ -40,7 +40,7 @@ type Distribution struct {
 	// Endpoint and the files for it are how a client on this machine reaches its etcd; "" if unknown.
 	Endpoint, CA, Cert, Key string
 	// Settings are those that it has written for its etcd; nil if unknown.
-	Settings etcdconf.Settings
+	Settings conf.Settings
 	// Unit is the systemd unit whose journal has etcd's log; "" if there is none.
 	Unit string
 	// Keep are the files that its restore needs on a new machine, beside a snapshot. They are secret.

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 const (
@@ -126,12 +126,12 @@ func (f *finder) k0sMark() mark {
 // readK0sUnit returns the arguments of k0s, whose flags have the same letters as those of k3s, and the file
 // that has them.
 func (f *finder) readK0sUnit() (line rancherUnit, file string) {
-	index := unit.NewIndex(f.Tree)
+	index := conf.NewUnitIndex(f.Tree)
 	s, err := index.Load(k0sUnit)
 	if err != nil {
 		return line, ""
 	}
-	sp := unit.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers)
+	sp := conf.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers)
 	env, _ := index.Environment(s, sp)
 	command, _ := s.Command(env, sp) // without arguments after an error
 	return rancherUnit{args: argumentTexts(command.Args)}, command.Entry.File

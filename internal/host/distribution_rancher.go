@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // rancher is k3s or RKE2. RKE2's server is built from the code of k3s, so both restore alike.
@@ -72,7 +72,7 @@ func (f *finder) rancherFiles(r *rancher) []string {
 	})...)
 }
 
-func (f *finder) rancherFileSetting(r *rancher, flag string) (last etcdconf.Setting) {
+func (f *finder) rancherFileSetting(r *rancher, flag string) (last conf.Setting) {
 	for _, file := range f.rancherFiles(r) {
 		if s := f.readSettings(file)[flag]; s.Value != "" {
 			last = s
@@ -97,7 +97,7 @@ func (f *finder) findSecretKeys(r *rancher) []string {
 	files, args := []string{r.data + "/server/cred/encryption-config.json"}, slices.Clone(r.unit.args)
 	for _, file := range f.rancherFiles(r) {
 		s := f.readSettings(file)
-		args = append(args, etcdconf.Split(s["kube-apiserver-arg"].Value+","+s["kube-apiserver-arg+"].Value)...)
+		args = append(args, conf.SplitList(s["kube-apiserver-arg"].Value+","+s["kube-apiserver-arg+"].Value)...)
 	}
 	for _, arg := range args {
 		if _, file, _ := strings.Cut(arg, "encryption-provider-config="); path.IsAbs(file) {
@@ -117,12 +117,12 @@ func (m *Machine) ServerFiles() (keep, secretKeys []string) {
 }
 
 // readSettings returns nil if a YAML file cannot be read, as by stewardd's user.
-func (f *finder) readSettings(file string) etcdconf.Settings {
+func (f *finder) readSettings(file string) conf.Settings {
 	text, err := f.Read(file)
 	if err != nil {
 		return nil
 	}
-	settings, _ := etcdconf.ReadYAML(text, file)
+	settings, _ := conf.ReadEtcdYAML(text, file)
 	return settings
 }
 

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // rancherUnit is how systemd starts a server of k3s or RKE2. The installer of k3s stores its options there.
 type rancherUnit struct {
 	program string
 	args    []string // after the program, and with the word "server"
-	env     map[string]unit.Variable
+	env     map[string]conf.ServiceVariable
 	role    rancherRole // "" if the unit does not show it
 }
 
@@ -42,12 +42,12 @@ var rancherOmitted = []string{
 // readRancherUnit returns a plain server if the unit is missing, or does not run the program itself.
 func (f *finder) readRancherUnit(program, name string) rancherUnit {
 	u := rancherUnit{program: program, args: []string{"server"}}
-	index := unit.NewIndex(f.Tree)
+	index := conf.NewUnitIndex(f.Tree)
 	s, err := index.Load(name)
 	if err != nil {
 		return u
 	}
-	sp := unit.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers)
+	sp := conf.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers)
 	u.env, _ = index.Environment(s, sp)
 	command, _ := s.Command(u.env, sp) // without arguments after an error
 	words := argumentTexts(command.Args)

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // Value returns a setting, or etcd's default.
@@ -19,7 +19,7 @@ func (w *Workload) Value(flag string) string {
 	if s.Value != "" || s.Unclear != "" {
 		return s.Value
 	}
-	return etcdconf.Default(flag)
+	return conf.FlagDefault(flag)
 }
 
 // checkClear returns an error if a setting is unclear.
@@ -48,7 +48,7 @@ func (w *Workload) Changeable() error {
 	if err := w.RefuseCopies(w.Copies); err != nil {
 		return err
 	}
-	for _, flag := range etcdconf.Vital {
+	for _, flag := range conf.VitalSettings {
 		if err := w.checkClear(flag); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (w *Workload) DataDirs() ([]string, error) {
 // ClientURLs returns the URLs at which this machine reaches an etcd by its own listeners. A container with
 // its own network is reached by the ports that it publishes.
 func (w *Workload) ClientURLs() []string {
-	all := etcdconf.Split(w.Settings["listen-client-urls"].Value)
+	all := conf.SplitList(w.Settings["listen-client-urls"].Value)
 	if len(w.Ports) == 0 || w.Network == "host" {
 		return all
 	}
@@ -134,7 +134,7 @@ func (w *Workload) ClientURLs() []string {
 }
 
 // URLs returns the URLs in a setting such as listen-client-urls or initial-advertise-peer-urls.
-func (w *Workload) URLs(flag string) []string { return etcdconf.Split(w.Value(flag)) }
+func (w *Workload) URLs(flag string) []string { return conf.SplitList(w.Value(flag)) }
 
 // InitialCluster returns the setting of that name: the peer URLs by member.
 func (w *Workload) InitialCluster() map[string][]string {

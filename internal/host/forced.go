@@ -5,8 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 // Forced is an etcd that leaves its cluster and forms a new one whenever it starts.
@@ -28,7 +27,7 @@ func (m *Machine) Forced() (all []Forced) {
 			f.Source = s.Source
 		}
 		for _, p := range running {
-			now, _, _ := p.Settings(func(string) (etcdconf.Settings, error) { return nil, nil })
+			now, _, _ := p.Settings(func(string) (conf.Settings, error) { return nil, nil })
 			f.Running = f.Running || now[forceFlag].On() && !m.isElsewhere(p) &&
 				p.hasSettings(e.Settings, true)
 		}
@@ -44,7 +43,7 @@ func (m *Machine) Unread() (all []Problem) {
 	_, err := os.ReadDir(m.Path(m.Manifests)) // to Detect, such a directory is empty
 	for _, p := range append([]Problem{{Path: m.Manifests, Err: err}}, m.Problems...) {
 		_, isOfSystem := errors.AsType[syscall.Errno](p.Err)
-		if isOfSystem && !tree.Missing(p.Err) {
+		if isOfSystem && !conf.IsMissing(p.Err) {
 			all = append(all, p)
 		}
 	}

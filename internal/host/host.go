@@ -1,7 +1,3 @@
-// Package host detects how etcd and the control plane run on this machine. It reads files and processes, and
-// changes nothing: that is for package setup. What is ambiguous is an error that names the candidates, never
-// a guess. To detect a further kind of unit, add it to detect_unit.go; a further program that starts etcd
-// belongs to package cmdline.
 package host
 
 import (
@@ -15,9 +11,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // Kind is what keeps a process running.
@@ -82,13 +76,13 @@ type Workload struct {
 	// User and Group are those of the unit; "" is root.
 	User, Group string
 	// Service is the unit as systemd reads it.
-	Service *unit.Resolved
+	Service *conf.ResolvedService
 	// Settings are those of an etcd, or the flags of a part.
-	Settings etcdconf.Settings
+	Settings conf.Settings
 	// Etcdctl are the variables for etcdctl among etcd's own, as kubespray sets them: ETCDCTL_CERT.
-	Etcdctl etcdconf.Settings
+	Etcdctl conf.Settings
 	// Ignored are flags and variables that have no effect, since etcd reads a config file.
-	Ignored etcdconf.Settings
+	Ignored conf.Settings
 	// Config is the path of etcd's YAML file on the machine, or "". ConfigArg is its path as etcd sees it.
 	Config, ConfigArg string
 }
@@ -103,7 +97,7 @@ type Problem struct {
 func (p Problem) String() string { return p.Path + ": " + p.Err.Error() }
 
 // Tree returns the machine's files.
-func (m *Machine) Tree() tree.Tree { return tree.Tree(m.Root) }
+func (m *Machine) Tree() conf.Tree { return conf.Tree(m.Root) }
 
 // Path returns a path of this machine below Root.
 func (m *Machine) Path(name string) string { return m.Tree().Real(name) }

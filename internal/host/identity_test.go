@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // TestWhose: the IDs in a real WAL are those that etcd itself gives, also after the WAL was cut; without a
@@ -24,7 +24,7 @@ func TestWhose(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, e := &Machine{Root: "/"}, &Workload{Settings: etcdconf.Settings{"data-dir": {Value: c.DataDir(0)}}}
+		m, e := &Machine{Root: "/"}, &Workload{Settings: conf.Settings{"data-dir": {Value: c.DataDir(0)}}}
 		e.Name, e.Kind = "etcd", Unit
 		id, err := m.Whose(e)
 		if want := (Identity{Cluster: st.Header.ClusterId, Member: st.Header.MemberId}); err != nil ||

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"path"
 
-	"etcd-steward/internal/host/certnames"
+	"etcd-steward/internal/host/conf"
 )
 
 // MissingInstallerKey returns the file in which kubespray expects the key of etcd's CA, if this machine has
@@ -14,8 +14,8 @@ import (
 // the next run makes a new CA and installs it everywhere, which locks all clients out. If it has the key of a
 // former CA, the next run cannot issue certificates.
 func (m *Machine) MissingInstallerKey() string {
-	file := path.Join(certnames.KubesprayDir, "ca-key.pem")
-	ca, err := m.Tree().Read(path.Join(certnames.KubesprayDir, "ca.pem"))
+	file := path.Join(conf.KubesprayCertDir, "ca-key.pem")
+	ca, err := m.Tree().Read(path.Join(conf.KubesprayCertDir, "ca.pem"))
 	if len(m.Etcds) == 0 || err != nil {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
 )
 
 // Logs returns the files to which this machine writes the log of an etcd, the oldest first; none if it goes
@@ -57,9 +57,9 @@ func unitLog(e *Workload) string {
 	if e.Service == nil {
 		return ""
 	}
-	to := unit.Last(e.Service.Entries, "Service", "StandardError")
+	to := conf.LastValue(e.Service.Entries, "Service", "StandardError")
 	if to == "" || to == "inherit" {
-		to = unit.Last(e.Service.Entries, "Service", "StandardOutput")
+		to = conf.LastValue(e.Service.Entries, "Service", "StandardOutput")
 	}
 	if _, file, _ := strings.Cut(to, ":"); path.IsAbs(file) {
 		return file

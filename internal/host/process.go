@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/platform"
 )
 
@@ -25,7 +25,7 @@ import (
 type process struct {
 	pid int
 	dir string // /proc/PID
-	etcdconf.Given
+	conf.Given
 }
 
 // processesOf returns the processes that run a program.
@@ -43,14 +43,14 @@ func processesOf(proc, program string) []process {
 		if path.Base(words[0]) != program {
 			continue
 		}
-		p := process{pid, dir, etcdconf.Given{
-			Args: etcdconf.FromScript("", words[1:]),
-			Env:  etcdconf.Settings{},
+		p := process{pid, dir, conf.Given{
+			Args: conf.FromScript("", words[1:]),
+			Env:  conf.Settings{},
 		}}
 		env, _ := os.ReadFile(filepath.Join(dir, "environ")) // only root can read that of other users
 		for v := range strings.SplitSeq(string(env), "\x00") {
 			if name, value, ok := strings.Cut(v, "="); ok {
-				p.Env[name] = etcdconf.Setting{Value: value}
+				p.Env[name] = conf.Setting{Value: value}
 			}
 		}
 		all = append(all, p)
@@ -113,9 +113,9 @@ func (m *Machine) isPod(p process, w *Workload) bool {
 // hasConfigOf reports whether a process names the config file of an etcd, and sees its data directory.
 // Containers can have different files under one name.
 func (p process) hasConfigOf(m *Machine, w *Workload) (named bool) {
-	_, _, _ = p.Settings(func(file string) (etcdconf.Settings, error) {
+	_, _, _ = p.Settings(func(file string) (conf.Settings, error) {
 		named = file == w.ConfigArg
-		return etcdconf.Settings{}, nil
+		return conf.Settings{}, nil
 	})
 	dir, err := w.DataDir()
 	if !named || err != nil {
@@ -133,13 +133,13 @@ func (w *Workload) logsTo(dir string) bool {
 
 // hasSettings reports whether a process has the settings of a workload: an etcd the data directory and the
 // name or the peer URLs, others most of their flags, since some may have changed.
-func (p process) hasSettings(settings etcdconf.Settings, etcd bool) bool {
+func (p process) hasSettings(settings conf.Settings, etcd bool) bool {
 	if etcd {
-		now, _, _ := p.Settings(func(string) (etcdconf.Settings, error) { return etcdconf.Settings{}, nil })
+		now, _, _ := p.Settings(func(string) (conf.Settings, error) { return conf.Settings{}, nil })
 		equal := func(flag string) bool { return now[flag].Value == settings[flag].Value }
 		return equal("data-dir") && (equal("name") || equal("listen-peer-urls"))
 	}
-	flags, same := etcdconf.KubeFlags(p.Args), 0
+	flags, same := conf.KubeFlags(p.Args), 0
 	for flag, s := range settings {
 		if now, ok := flags[flag]; ok && now.Value == s.Value {
 			same++
@@ -195,7 +195,7 @@ func (w *Workload) ProcessOn(m *Machine) int {
 // ProcessesWith returns the processes that run a program with an argument.
 func (m *Machine) ProcessesWith(program, argument string) []int {
 	return m.selectProcesses(program, func(p process) bool {
-		return slices.ContainsFunc(p.Args, func(a etcdconf.Argument) bool { return a.Text == argument })
+		return slices.ContainsFunc(p.Args, func(a conf.Argument) bool { return a.Text == argument })
 	})
 }
 
@@ -265,12 +265,12 @@ func (m *Machine) ProcDir() string {
 // Outdated reports whether a process of a workload has a flag with another value than its files have now. It
 // is false if a script composes the flags.
 func (w *Workload) Outdated(m *Machine, pid int) bool {
-	want := etcdconf.KubeFlags(w.Launch.Args)
+	want := conf.KubeFlags(w.Launch.Args)
 	for _, p := range processesOf(m.ProcDir(), w.Program) {
 		if p.pid != pid || w.Fixed {
 			continue
 		}
-		have := etcdconf.KubeFlags(p.Args)
+		have := conf.KubeFlags(p.Args)
 		for flag, s := range want {
 			if s.Unclear == "" && !strings.Contains(s.Value, "$") && have[flag].Value != s.Value {
 				return true

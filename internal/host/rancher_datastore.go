@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 var (
@@ -24,7 +24,7 @@ func noEtcdError(why string, advice hint.Text) error {
 // lacks reports whether a file is known not to exist. Only root can look into a server's directory.
 func (f *finder) lacks(file string) bool {
 	_, err := f.Stat(file)
-	return tree.Missing(err)
+	return conf.IsMissing(err)
 }
 
 // isAgent reports whether the machine is a worker. RKE2 installs both units everywhere, and k3s only one.
@@ -113,7 +113,7 @@ var clientListener = regexp.MustCompile(`:094B [0:]+ 0A `)
 // Listens reports whether a program has etcd's client port. With disable-etcd, k3s has a proxy there.
 func (m *Machine) Listens() bool {
 	return slices.ContainsFunc([]string{"/proc/net/tcp", "/proc/net/tcp6"}, func(table string) bool {
-		text, _ := m.Tree().Head(table, tree.MaxFile) // the kernel lists the listeners first
+		text, _ := m.Tree().Head(table, conf.MaxFile) // the kernel lists the listeners first
 		return clientListener.Match(text)
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/plan"
@@ -91,14 +91,14 @@ type leaseLock struct {
 
 func (l *leaseLock) Hold(ctx context.Context, name string) (context.Context, func(), error) {
 	here := l.machine.ID + " process "
-	taken, outcome, err := lease.Take(ctx, l.st, "coordination/plans/"+name+".lease.json", lease.Claim{
+	taken, outcome, err := coord.TakeLease(ctx, l.st, "coordination/plans/"+name+".lease.json", coord.LeaseClaim{
 		Holder: fmt.Sprint(here, os.Getpid()), Tick: time.Now(), TTL: l.ttl,
 		Gone: func(holder string) bool { return strings.HasPrefix(holder, here) },
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	if outcome != lease.Mine {
+	if outcome != coord.LeaseMine {
 		return nil, nil, &plan.HeldError{By: taken.Status().Holder, Until: taken.Status().Until}
 	}
 	held, stop := taken.Hold(ctx)

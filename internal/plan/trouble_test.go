@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/backup/coord"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/storetest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 )
@@ -73,13 +73,13 @@ func TestLockLost(t *testing.T) {
 	r := pl.on(t, "m1")
 	r.Lock.(*leaseLock).ttl = time.Second
 	r.Actions = plan.Actions{"put": {Do: func(ctx context.Context, t *plan.Task) error {
-		steal := lease.Claim{
+		steal := coord.LeaseClaim{
 			Holder: "thief", Tick: time.Now(), TTL: time.Minute,
 			Gone: func(string) bool { return true },
 		}
-		_, outcome, err := lease.Take(ctx, r.Lock.(*leaseLock).st,
+		_, outcome, err := coord.TakeLease(ctx, r.Lock.(*leaseLock).st,
 			"coordination/plans/"+t.Plan.ID+"/m1.lease.json", steal)
-		if err != nil || outcome != lease.Mine {
+		if err != nil || outcome != coord.LeaseMine {
 			return fmt.Errorf("steal the lock: %v, %w", outcome, err)
 		}
 		<-ctx.Done()
@@ -354,11 +354,11 @@ func TestLostAnswers(t *testing.T) {
 	pl.cfg.S3.BackoffMax = 5 * time.Millisecond
 	// each host has a network of its own
 	pl.cfg.S3.Transport = func(next http.RoundTripper) http.RoundTripper {
-		return faults.New(faults.Options{
+		return storetest.NewTransport(storetest.TransportOptions{
 			Seed: seed + opened.Add(1), AccessKeyID: s3.Access,
-			Secret: s3.Secret, Chance: map[faults.Fault]float64{
-				faults.LostAnswer: 0.05, faults.LateError500: 0.05, faults.Error503: 0.05,
-				faults.Conflict: 0.05,
+			Secret: s3.Secret, Chance: map[storetest.Fault]float64{
+				storetest.LostAnswer: 0.05, storetest.LateError500: 0.05, storetest.Error503: 0.05,
+				storetest.Conflict: 0.05,
 			},
 		}).Wrap(next)
 	}

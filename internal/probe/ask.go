@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 )
 
@@ -41,10 +40,10 @@ func truncateAll(all []string, n int) (out []string) {
 type asked struct {
 	Answer
 	looker *looker
-	e      endpoint.Endpoint
+	e      Endpoint
 	conn   *grpc.ClientConn
 
-	metricsAt endpoint.Endpoint // the listener that has served Metrics
+	metricsAt Endpoint // the listener that has served Metrics
 
 	newest int64 // revision that it is known to have
 
@@ -79,7 +78,7 @@ func (s *asked) interview(ctx context.Context) {
 	case err == nil:
 	case errors.Is(err, errLearnerLogin):
 		s.Err = err
-	case endpoint.IsRefused(err):
+	case IsRefused(err):
 		s.noteRefusal(ctx, err)
 		s.Err = s.AuthErr
 	default:
@@ -117,7 +116,7 @@ func (s *asked) readStatus(ctx context.Context) error {
 // readCluster asks for the member list, and whether there is a quorum.
 func (s *asked) readCluster(ctx context.Context) {
 	var wg sync.WaitGroup
-	reading := endpoint.WithToken(ctx, s.token)
+	reading := WithToken(ctx, s.token)
 	wg.Go(func() {
 		err := s.withUser(ctx, func(ctx context.Context) error {
 			// Not linearizable: it must work without a quorum too.
@@ -144,8 +143,8 @@ func (s *asked) readCluster(ctx context.Context) {
 			_, err := pb.NewKVClient(s.conn).Range(reading,
 				&pb.RangeRequest{Key: []byte("etcd-steward/quorum"), CountOnly: true})
 			// A refusal to read this key has been agreed with a quorum, too.
-			err = endpoint.Error(err)
-			s.Quorum = err == nil || endpoint.NeedsUser(err) || errors.Is(err, rpctypes.ErrCorrupt)
+			err = TranslateError(err)
+			s.Quorum = err == nil || NeedsUser(err) || errors.Is(err, rpctypes.ErrCorrupt)
 		})
 	}
 	wg.Wait()
@@ -164,7 +163,7 @@ const repeatWithin = time.Second
 func (s *asked) repeatStatus(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(repeatWithin, s.looker.access.Bound()))
 	defer cancel()
-	if st, err := pb.NewMaintenanceClient(s.conn).Status(endpoint.WithToken(ctx, s.token),
+	if st, err := pb.NewMaintenanceClient(s.conn).Status(WithToken(ctx, s.token),
 		&pb.StatusRequest{}); err == nil && s.isSame(st.GetHeader()) {
 		s.After = Again{
 			Revision: st.GetHeader().GetRevision(), Index: st.GetRaftIndex(),
@@ -176,15 +175,15 @@ func (s *asked) repeatStatus(ctx context.Context) {
 
 // withUser calls f without a user and, if the member wants one, again after a login.
 func (s *asked) withUser(ctx context.Context, f func(ctx context.Context) error) error {
-	err := endpoint.Error(f(endpoint.WithToken(ctx, s.token)))
-	if !endpoint.NeedsUser(err) || s.token != "" {
+	err := TranslateError(f(WithToken(ctx, s.token)))
+	if !NeedsUser(err) || s.token != "" {
 		return err
 	}
 	s.login.Do(func() { s.token, s.tokenErr = s.authenticate(ctx) })
 	if s.tokenErr != nil || s.token == "" {
 		return cmp.Or(s.tokenErr, err)
 	}
-	return endpoint.Error(f(endpoint.WithToken(ctx, s.token)))
+	return TranslateError(f(WithToken(ctx, s.token)))
 }
 
 // authenticate logs in, if there is a user and a connection that does not expose the password.
@@ -217,7 +216,7 @@ func (s *asked) noteRefusal(ctx context.Context, err error) {
 	case errors.Is(err, errNoLogin):
 		s.AuthErr = fail.Hint(fmt.Errorf("cannot log in as %s: %w", s.looker.access.Username, ErrLoginQuorum),
 			"use a client certificate whose common name is a user with the role root: it needs no quorum")
-	case endpoint.IsRefused(err):
+	case IsRefused(err):
 		s.AuthErr = s.looker.access.Explain(ctx, s.e, err, nil)
 	default:
 		return

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -15,7 +15,7 @@ func ReadCertificates(path string) (all []*x509.Certificate, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
 	}
-	if all, err = pki.Certificates(text); err != nil {
+	if all, err = certs.Parse(text); err != nil {
 		return all, fmt.Errorf("read certificates of %s: %w", path, err)
 	}
 	if len(all) == 0 {

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/wait"
 )
 
@@ -118,7 +117,7 @@ func (v *View) correctNamed() {
 
 // looker is the state of one look.
 type looker struct {
-	access  endpoint.Access
+	access  EndpointAccess
 	options Options
 	local   func() []Local
 	secure  bool // the password is sent over TLS only
@@ -129,7 +128,7 @@ type looker struct {
 	unkept  int64
 }
 
-func (l *looker) startAsking(ctx context.Context, e endpoint.Endpoint, named uint64) *asked {
+func (l *looker) startAsking(ctx context.Context, e Endpoint, named uint64) *asked {
 	s := &asked{looker: l, e: e, Answer: Answer{Endpoint: e.URL, Named: named}}
 	l.tried[e.URL] = s
 	l.all = append(l.all, s)

@@ -1,7 +1,3 @@
-// Package probe asks the members of a cluster what they know, all at once and each within a bound. It keeps
-// their answers apart: members that disagree are the only sign of a cluster that has silently split. It works
-// with one member left, without a quorum, with authentication, and with endpoints that swallow every packet.
-// It judges nothing and changes nothing.
 package probe
 
 import (

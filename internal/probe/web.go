@@ -8,13 +8,11 @@ import (
 	"io"
 	"net/http"
 	"time"
-
-	"etcd-steward/internal/endpoint"
 )
 
 // web is what a listener of a member says over HTTP, if it speaks that.
 type web struct {
-	at         endpoint.Endpoint
+	at         Endpoint
 	version    string
 	clock      time.Duration
 	clockKnown bool
@@ -30,7 +28,7 @@ const (
 )
 
 // readWeb asks for the version, whose answer is dated, and for the metrics. What fails is left out.
-func readWeb(ctx context.Context, a endpoint.Access, e endpoint.Endpoint, metrics bool) web {
+func readWeb(ctx context.Context, a EndpointAccess, e Endpoint, metrics bool) web {
 	w := web{at: e, v2Err: errNoWeb}
 	client := webClient(a, e)
 	defer client.CloseIdleConnections()
@@ -71,7 +69,7 @@ func (w *web) get(ctx context.Context, client *http.Client, path string, read fu
 	return nil
 }
 
-func webClient(a endpoint.Access, e endpoint.Endpoint) *http.Client {
+func webClient(a EndpointAccess, e Endpoint) *http.Client {
 	return &http.Client{
 		Transport:     &http.Transport{TLSClientConfig: a.TLSFor(e), MaxResponseHeaderBytes: 64 << 10},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

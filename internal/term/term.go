@@ -1,5 +1,3 @@
-// Package term prints for people: tables, progress bars, sizes and ages. Its output is safe to show on a
-// terminal, wherever the content came from.
 package term
 
 import (

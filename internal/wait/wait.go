@@ -1,4 +1,3 @@
-// Package wait sleeps and polls. Every wait ends with its context, and then returns the context's cause.
 package wait
 
 import (

@@ -8,10 +8,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership"
 )
 
 // Alarm is an alarm that is raised.
@@ -60,7 +60,7 @@ const disarmShare = 0.9
 
 // GatesOfDisarm returns the preconditions of disarming alarms that are not met. For CORRUPT the view must
 // hold hashes.
-func GatesOfDisarm(v *probe.View, alarms []Alarm) (all []gate.Gate) {
+func GatesOfDisarm(v *probe.View, alarms []Alarm) (all []membership.Gate) {
 	// While CORRUPT is raised, etcd refuses the read that would prove a quorum.
 	if !v.Agreed().Quorum && (!hasKind(Alarms(v), "CORRUPT") || !v.Votes().CanCommit()) {
 		all = append(all, noQuorum)
@@ -69,16 +69,16 @@ func GatesOfDisarm(v *probe.View, alarms []Alarm) (all []gate.Gate) {
 		all = append(all, belowQuota(v)...)
 	}
 	if hasKind(alarms, "CORRUPT") {
-		all = append(all, gate.Of(v).SameData(true)...)
+		all = append(all, membership.GateClusterOf(v).SameData(true)...)
 	}
 	return all
 }
 
 // belowQuota wants every database well below its quota.
-func belowQuota(v *probe.View) (all []gate.Gate) {
+func belowQuota(v *probe.View) (all []membership.Gate) {
 	for _, s := range Sizes(v) {
 		if share := float64(s.Size) / float64(s.Quota); s.Quota > 0 && share >= disarmShare {
-			all = append(all, gate.Gate{
+			all = append(all, membership.Gate{
 				Rule:  fmt.Sprintf("every database is below %.0f %% of its quota", disarmShare*100),
 				Force: true,
 				Evidence: fmt.Sprintf("%s: %s of %s (%.0f %%), %s in use", s.Name, term.Bytes(s.Size),

@@ -11,9 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
 )
 
 // DefaultKeep is how many revisions stay by default: enough for a watcher to be some minutes behind.
@@ -36,8 +36,8 @@ type Compact struct {
 
 // PlanCompact plans a compaction. It stops at what the change log holds; a given revision beyond that is an
 // unmet precondition.
-func PlanCompact(v *probe.View, r CompactRule) (Compact, []gate.Gate) {
-	gates := common(v, gate.Of(v))
+func PlanCompact(v *probe.View, r CompactRule) (Compact, []membership.Gate) {
+	gates := common(v, membership.GateClusterOf(v))
 	var c Compact
 	for _, a := range v.Answering() {
 		if a.ClusterID == v.Agreed().ClusterID {
@@ -53,14 +53,14 @@ func PlanCompact(v *probe.View, r CompactRule) (Compact, []gate.Gate) {
 	}
 	c.Revision = r.Revision
 	if r.Revision > c.Current {
-		gates = append(gates, gate.Gate{
+		gates = append(gates, membership.Gate{
 			Rule:     "the revision exists",
 			Evidence: fmt.Sprintf("%d was requested, the newest is %d", r.Revision, c.Current),
 			Safe:     "pass an existing revision",
 		})
 	}
 	if r.Recorded > 0 && r.Revision > r.Recorded {
-		gates = append(gates, gate.Gate{
+		gates = append(gates, membership.Gate{
 			Rule: "the removed history is in the change log",
 			Evidence: fmt.Sprintf("it holds everything up to revision %d, and %d was requested: "+
 				"the revisions between could never be restored", r.Recorded, r.Revision),

@@ -17,10 +17,9 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
-	"etcd-steward/membership/act"
+	"etcd-steward/membership/change"
 )
 
 // eachVersion runs a test beside itself on every minor version.
@@ -38,7 +37,7 @@ func eachVersion(t *testing.T, f func(t *testing.T, version string)) {
 }
 
 func maintained(t *testing.T, c *lab.Cluster) *Cluster {
-	site := &act.Site{Access: probe.Access{
+	site := &change.Site{Access: probe.Access{
 		Endpoints: c.Endpoints(), TLS: c.TLSConfig(t), Timeout: lab.Busy(5 * time.Second),
 	}}
 	return &Cluster{
@@ -293,7 +292,7 @@ func TestDefragStops(t *testing.T) {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	v := look(t, c)
-	_, err = gate.Pass(GatesOfDefrag(v, PlanDefrag(v, Rule{All: true}), nil), "", nil)
+	_, err = membership.PassGates(GatesOfDefrag(v, PlanDefrag(v, Rule{All: true}), nil), "", nil)
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), lc.Members[victim].Name) {
 		t.Errorf("a member is dead, and: %v", err)
 	}
@@ -332,7 +331,7 @@ func TestDisarm(t *testing.T) {
 		if len(alarms) != 2 || alarms[0].Kind != "CORRUPT" || !alarms[1].Gone {
 			t.Fatalf("%+v", alarms)
 		}
-		if _, err := gate.Pass(GatesOfDisarm(v, alarms), "", nil); err != nil {
+		if _, err := membership.PassGates(GatesOfDisarm(v, alarms), "", nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Disarm(t.Context(), v, alarms); err != nil {

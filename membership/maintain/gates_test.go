@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
 )
 
 // TestGates: each thing that is wrong closes a gate, and names the way; whether a reason opens it.
@@ -94,12 +94,12 @@ func TestGates(t *testing.T) {
 			if len(gates) == 0 {
 				t.Fatal("all are open")
 			}
-			_, err := gate.Pass(gates, "", nil)
+			_, err := membership.PassGates(gates, "", nil)
 			if !strings.Contains(fmt.Sprint(err), c.rule) || fail.ExitCode(err) != fail.Unsafe ||
 				fail.HintOf(err) == "" {
 				t.Errorf("refused with %v (%d, %q)", err, fail.ExitCode(err), fail.HintOf(err))
 			}
-			forced, err := gate.Pass(gates, "because", nil)
+			forced, err := membership.PassGates(gates, "because", nil)
 			if (err == nil) != c.force || c.force &&
 				(len(forced) == 0 || !strings.Contains(forced[0], "because")) {
 				t.Errorf("forced: %v, %v", forced, err)
@@ -129,7 +129,7 @@ func TestFreeSpace(t *testing.T) {
 		"of another":            {FreeSpace{9: 0}, "", "m2 m3 m1"},
 		"nothing at the leader": {FreeSpace{1: 0}, "m1 has 0 B free for 100 MiB", "m2 m3"},
 	} {
-		_, err := gate.Pass(GatesOfDefrag(v, d, c.space), "because", nil)
+		_, err := membership.PassGates(GatesOfDefrag(v, d, c.space), "because", nil)
 		if c.narrow == "" && err != nil || c.narrow != "" &&
 			(fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), c.narrow)) {
 			t.Errorf("%s: %v", name, err)
@@ -154,14 +154,14 @@ func TestReasonIsForWhatWasKnown(t *testing.T) {
 	away(4)
 	d := PlanDefrag(v, Rule{All: true})
 	then := GatesOfDefrag(v, d, nil)
-	if _, err := gate.Pass(then, "m5 is dead", nil); err != nil {
+	if _, err := membership.PassGates(then, "m5 is dead", nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := gate.Pass(gate.Known(GatesOfDefrag(v, d, nil), then), "m5 is dead", nil); err != nil {
+	if _, err := membership.PassGates(membership.KnownGates(GatesOfDefrag(v, d, nil), then), "m5 is dead", nil); err != nil {
 		t.Errorf("what was known: %v", err)
 	}
 	away(3)
-	_, err := gate.Pass(gate.Known(GatesOfDefrag(v, d, nil), then), "m5 is dead", nil)
+	_, err := membership.PassGates(membership.KnownGates(GatesOfDefrag(v, d, nil), then), "m5 is dead", nil)
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), "m4 does not") ||
 		!strings.Contains(err.Error(), "keeps its quorum without the member") {
 		t.Errorf("a second member is away: %v", err)
@@ -206,11 +206,11 @@ func TestDisarmGates(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			gates := GatesOfDisarm(c.view, c.alarms)
-			_, err := gate.Pass(gates, "", nil)
+			_, err := membership.PassGates(gates, "", nil)
 			if (err == nil) != (c.gate == "") || c.gate != "" && !strings.Contains(err.Error(), c.gate) {
 				t.Errorf("refused: %v, want %q", err, c.gate)
 			}
-			if _, err := gate.Pass(gates, "because", nil); c.gate != "" && (err == nil) != c.force {
+			if _, err := membership.PassGates(gates, "because", nil); c.gate != "" && (err == nil) != c.force {
 				t.Errorf("forced: %v", err)
 			}
 		})

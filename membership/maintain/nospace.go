@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership"
 )
 
 // Nospace is the plan of the recovery from a full database.
@@ -44,14 +44,14 @@ func Sizes(v *probe.View) (all []Size) {
 
 // PlanNospace plans to remove all history that the change log holds, as nothing is written meanwhile and
 // watchers have seen everything, and then to defragment every member.
-func PlanNospace(v *probe.View, recorded int64) (Nospace, []gate.Gate) {
+func PlanNospace(v *probe.View, recorded int64) (Nospace, []membership.Gate) {
 	n := Nospace{Alarms: nospaceAlarms(v), Sizes: Sizes(v)}
 	n.Needed = len(n.Alarms) > 0
 	n.Compact, _ = PlanCompact(v, CompactRule{Recorded: recorded})
 	n.Defrag = PlanDefrag(v, Rule{All: true})
 	n.Defrag.Idle = n.Needed
 	if !n.Needed {
-		return n, common(v, gate.Of(v))
+		return n, common(v, membership.GateClusterOf(v))
 	}
 	return n, GatesOfDefrag(v, n.Defrag, nil) // Defrag checks the disks, once history is removed
 }
@@ -90,7 +90,7 @@ func (c *Cluster) Free(ctx context.Context, n Nospace, o Options) (out Freed, er
 			return out, err
 		}
 		alarms := nospaceAlarms(v)
-		if _, err := gate.Pass(GatesOfDisarm(v, alarms), "", nil); err != nil {
+		if _, err := membership.PassGates(GatesOfDisarm(v, alarms), "", nil); err != nil {
 			c.explainFull(ctx, v, &out)
 			return out, fail.New(fail.Wanting, err, n.moreSpace()) // no refusal: all but this is done
 		}

@@ -12,8 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
 )
 
 const mib = 1 << 20
@@ -185,7 +185,7 @@ func TestCompactPlan(t *testing.T) {
 			if p.Revision != c.want || p.Current != 50_000 || p.Capped != c.cap {
 				t.Errorf("%+v, want %d", p, c.want)
 			}
-			if _, err := gate.Pass(gates, "", nil); (err == nil) != (c.gate == "") ||
+			if _, err := membership.PassGates(gates, "", nil); (err == nil) != (c.gate == "") ||
 				!strings.Contains(fmt.Sprint(err), c.gate) && c.gate != "" {
 				t.Errorf("gates: %v", err)
 			}

@@ -11,12 +11,12 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	reissue "etcd-steward/internal/pki"
 )
 
-const authorityValidity = 10 * reissue.Validity
+const authorityValidity = 10 * certs.Validity
 
 // An Authority is a CA.
 type Authority struct {
@@ -60,7 +60,7 @@ func (a *Authority) Renew(now time.Time, validity time.Duration) (*Authority, er
 
 func selfSign(t *x509.Certificate, key crypto.Signer, now time.Time, d time.Duration) (*Authority, error) {
 	t.IsCA, t.BasicConstraintsValid = true, true
-	t.NotBefore, t.NotAfter = now.Add(-reissue.Backdating), now.Add(cmp.Or(d, authorityValidity))
+	t.NotBefore, t.NotAfter = now.Add(-certs.Backdating), now.Add(cmp.Or(d, authorityValidity))
 	a := &Authority{Key: key}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err == nil {
@@ -124,7 +124,7 @@ func (a *Authority) Sign(csr *x509.CertificateRequest, now time.Time, validity t
 		return nil, err
 	}
 	leaf, above := requestedLeaf(csr), a.Certificates()
-	leaf.Validity = cmp.Or(validity, reissue.Validity)
+	leaf.Validity = cmp.Or(validity, certs.Validity)
 	for _, ca := range above {
 		if err := checkDates(ca, now); err != nil {
 			return nil, fail.Refused(fmt.Errorf("CA %w", err),

@@ -1,5 +1,3 @@
-// Package pki makes the keys, requests and certificates of an etcd cluster. A certificate that it signs is
-// never a CA, verifies against its CA, and does not outlive it. The package reads no files and no clock.
 package pki
 
 import (

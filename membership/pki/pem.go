@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"strings"
 
-	reissue "etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // ErrPassphrase is returned for a key that openssl has encrypted.
@@ -44,7 +44,7 @@ func ParseKey(text []byte) (crypto.Signer, error) {
 	if blocks[0].Type == "ENCRYPTED PRIVATE KEY" || blocks[0].Headers["DEK-Info"] != "" {
 		return nil, ErrPassphrase
 	}
-	if key := reissue.PrivateKey(blocks[0]); key != nil {
+	if key := certs.PrivateKey(blocks[0]); key != nil {
 		return key, nil
 	}
 	return nil, errors.New("private key is damaged, or is not RSA, ECDSA or Ed25519")

@@ -17,7 +17,7 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-type certs = []*x509.Certificate
+type certList = []*x509.Certificate
 
 const day = 24 * time.Hour
 
@@ -91,23 +91,23 @@ func TestIntermediates(t *testing.T) {
 	middle := foreignCA("middle", root, 100*day)
 	low := foreignCA("low", middle, 100*day)
 	twin := foreignCA("root", nil, 1000*day)
-	ca := must(Adopt(certs{twin.Cert, root.Cert, low.Cert, middle.Cert}, low.Key))
+	ca := must(Adopt(certList{twin.Cert, root.Cert, low.Cert, middle.Cert}, low.Key))
 	csr := serverRequest()
 	chain := must(ca.Sign(csr, now, 0))
-	if !slices.Equal(chain[1:], certs{low.Cert, middle.Cert}) ||
+	if !slices.Equal(chain[1:], certList{low.Cert, middle.Cert}) ||
 		!chain[0].NotAfter.Equal(root.Cert.NotAfter) {
 		t.Errorf("%d certificates, valid until %v", len(chain), chain[0].NotAfter)
 	}
-	wantError(t, CheckAnswer(csr, chain[:1], certs{root.Cert}, now), "not trusted")
+	wantError(t, CheckAnswer(csr, chain[:1], certList{root.Cert}, now), "not trusted")
 	sibling := must(foreignCA("web", root, day).Sign(csr, now, 0))
-	wantError(t, CheckAnswer(csr, sibling, certs{ca.Anchor()}, now), "not trusted")
-	if !ca.TrustedBy(certs{root.Cert}) || ca.TrustedBy(certs{twin.Cert}) {
+	wantError(t, CheckAnswer(csr, sibling, certList{ca.Anchor()}, now), "not trusted")
+	if !ca.TrustedBy(certList{root.Cert}) || ca.TrustedBy(certList{twin.Cert}) {
 		t.Error("trust does not follow the root's key")
 	}
-	if got := must(Adopt(certs{root.Cert, chain[0], low.Cert, middle.Cert}, nil)); got.Cert != low.Cert {
+	if got := must(Adopt(certList{root.Cert, chain[0], low.Cert, middle.Cert}, nil)); got.Cert != low.Cert {
 		t.Errorf("adopted %s without a key", got.Cert.Subject)
 	}
-	_, err := Adopt(certs{root.Cert, twin.Cert}, nil)
+	_, err := Adopt(certList{root.Cert, twin.Cert}, nil)
 	wantError(t, err, "several unrelated")
 	_, err = ca.Renew(now, 0)
 	wantError(t, err, "is an intermediate")
@@ -118,13 +118,13 @@ func TestRenewKeepsKeyAndConstraints(t *testing.T) {
 	_, err := old.Sign(csr, later, 0)
 	wantError(t, err, `CA "ca" expired on 2030-01-02`)
 	renewed := must(old.Renew(now, 0))
-	if err := CheckAnswer(csr, must(old.Sign(csr, now, 0)), certs{renewed.Cert}, now); err != nil {
+	if err := CheckAnswer(csr, must(old.Sign(csr, now, 0)), certList{renewed.Cert}, now); err != nil {
 		t.Error(err)
 	}
-	if !bytes.Equal(renewed.Cert.SubjectKeyId, old.Cert.SubjectKeyId) || !renewed.TrustedBy(certs{old.Cert}) {
+	if !bytes.Equal(renewed.Cert.SubjectKeyId, old.Cert.SubjectKeyId) || !renewed.TrustedBy(certList{old.Cert}) {
 		t.Error("the renewed CA has another identity")
 	}
-	must(must(Adopt(certs{old.Cert, renewed.Cert}, old.Key)).Sign(csr, later, 0))
+	must(must(Adopt(certList{old.Cert, renewed.Cert}, old.Key)).Sign(csr, later, 0))
 	_, err = renewed.Sign(must(Profile{Hosts: []string{"m1.test"}}.Request(must(NewKey("")))), later, 0)
 	wantError(t, err, "not permitted")
 }
@@ -160,7 +160,7 @@ func TestCheckAnswer(t *testing.T) {
 		spoil(c)
 		c = must(x509.ParseCertificate(
 			must(x509.CreateCertificate(rand.Reader, c, ca.Cert, c.PublicKey, ca.Key))))
-		wantError(t, CheckAnswer(csr, certs{c}, certs{ca.Cert}, now), text)
+		wantError(t, CheckAnswer(csr, certList{c}, certList{ca.Cert}, now), text)
 	}
 }
 

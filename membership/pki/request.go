@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	reissue "etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 // A Profile describes a certificate to request.
@@ -50,7 +50,7 @@ func (p Profile) Request(key crypto.Signer) (*x509.CertificateRequest, error) {
 		model = *p.Old
 	}
 	model.Extensions = usageExtensions(key.Public(), usages{server: p.Server, client: true})
-	leaf := reissue.LeafOf(&model)
+	leaf := certs.LeafOf(&model)
 	for _, host := range p.Hosts {
 		host, err := ParseHost(host)
 		if err != nil {
@@ -72,7 +72,7 @@ func hasHost(hosts []string, host string) bool {
 }
 
 // HostsOf returns the DNS names and IP addresses of a certificate.
-func HostsOf(cert *x509.Certificate) []string { return reissue.LeafOf(cert).Hosts }
+func HostsOf(cert *x509.Certificate) []string { return certs.LeafOf(cert).Hosts }
 
 var (
 	oidKeyUsage         = asn1.ObjectIdentifier{2, 5, 29, 15}
@@ -132,8 +132,8 @@ func usagesOf(csr *x509.CertificateRequest) usages {
 }
 
 // requestedLeaf takes the key, the subject and the names from a request, and none of its other extensions.
-func requestedLeaf(csr *x509.CertificateRequest) reissue.Leaf {
-	return reissue.LeafOf(&x509.Certificate{
+func requestedLeaf(csr *x509.CertificateRequest) certs.Leaf {
+	return certs.LeafOf(&x509.Certificate{
 		PublicKey: csr.PublicKey, Subject: csr.Subject, RawSubject: csr.RawSubject,
 		DNSNames: csr.DNSNames, IPAddresses: csr.IPAddresses, URIs: csr.URIs,
 		EmailAddresses: csr.EmailAddresses, Extensions: usageExtensions(csr.PublicKey, usagesOf(csr)),
@@ -186,9 +186,9 @@ func checkDates(cert *x509.Certificate, now time.Time) error {
 }
 
 func verifyChain(chain, anchors []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
-	_, err := reissue.Verify(chain, Pool(anchors...), now, usage)
+	_, err := certs.Verify(chain, Pool(anchors...), now, usage)
 	return err
 }
 
 // Pool returns a pool of certificates. It is never nil, which would mean the system's CAs.
-func Pool(certs ...*x509.Certificate) *x509.CertPool { return reissue.Pool(certs...) }
+func Pool(roots ...*x509.Certificate) *x509.CertPool { return certs.Pool(roots...) }

@@ -9,9 +9,8 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/membership"
-	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/quorum"
 )
 
@@ -19,8 +18,8 @@ import (
 type Turn struct {
 	Member  membership.Spec
 	Etcd    *host.Workload
-	Control *setup.Control
-	Quiet   *quiet.Session
+	Control *control.Control
+	Quiet   *MoveSession
 	// Touched reports that the plan has changed the member, and may have broken it.
 	Touched bool
 	// Survey returns the cluster. If its members are not those of the plan, it also returns a refusal.

@@ -19,13 +19,13 @@ const Kind = "member-upgrade"
 
 // The actions of the plans.
 const (
-	Check     = "check"
-	Advance   = "advance"
-	Backup    = "backup"
-	Downgrade = "downgrade"
-	Restart   = "restart"
-	Compare   = "compare"
-	Verify    = "verify"
+	ActionCheck     = "check"
+	ActionAdvance   = "advance"
+	ActionBackup    = "backup"
+	ActionDowngrade = "downgrade"
+	ActionRestart   = "restart"
+	ActionCompare   = "compare"
+	ActionVerify    = "verify"
 )
 
 // A Member is a member as it was when the plan was made.
@@ -111,15 +111,15 @@ func (b *Basis) steps(local membership.ID) (all []plan.Step) {
 		}
 	}
 	lead := b.Members[max(0, slices.IndexFunc(b.Members, func(m Member) bool { return m.ID == local }))]
-	add(plan.Step{Action: Check, Text: "check the settings, and the new program or image"}, b.Members...)
+	add(plan.Step{Action: ActionCheck, Text: "check the settings, and the new program or image"}, b.Members...)
 	if b.Up() && b.To.Minor == 7 && b.To.Patch < 4 { // these cannot replay log entries of 3.5
-		add(plan.Step{Action: Advance, Text: "send empty requests until etcd takes a raft snapshot"},
+		add(plan.Step{Action: ActionAdvance, Text: "send empty requests until etcd takes a raft snapshot"},
 			b.membersWithout(b.To.Series())...)
 	}
-	add(plan.Step{Action: Backup, Text: "take a backup and verify it"}, lead)
+	add(plan.Step{Action: ActionBackup, Text: "take a backup and verify it"}, lead)
 	if b.Down() {
 		text := "lower the cluster version to " + b.To.Series().String()
-		add(plan.Step{Action: Downgrade, Text: text}, lead)
+		add(plan.Step{Action: ActionDowngrade, Text: text}, lead)
 	}
 	due := b.membersWithout(b.To)
 	// With the last member that leaves a minor version, etcd changes the version of the cluster.
@@ -131,11 +131,11 @@ func (b *Basis) steps(local membership.ID) (all []plan.Step) {
 	}
 	for i, m := range due {
 		add(plan.Step{
-			Action: Restart, Text: fmt.Sprintf("restart %s with etcd %s", m.Short(), b.To), Final: i == final,
+			Action: ActionRestart, Text: fmt.Sprintf("restart %s with etcd %s", m.Short(), b.To), Final: i == final,
 		}, m)
 	}
-	add(plan.Step{Action: Compare, Text: "compare the data of all members"}, lead)
-	add(plan.Step{Action: Verify, Text: "verify the versions of the member and the cluster"}, b.Members...)
+	add(plan.Step{Action: ActionCompare, Text: "compare the data of all members"}, lead)
+	add(plan.Step{Action: ActionVerify, Text: "verify the versions of the member and the cluster"}, b.Members...)
 	return all
 }
 

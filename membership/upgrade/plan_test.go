@@ -67,11 +67,11 @@ func checkOrder(t *testing.T, p *plan.Plan, leader string, size int, to Version)
 	for i, s := range order {
 		actions = append(actions, s.Action)
 		for _, earlier := range order[:i] {
-			if (s.Action == Restart || s.Action != earlier.Action) && !waitsFor(p, s.Name, earlier.Name) {
+			if (s.Action == ActionRestart || s.Action != earlier.Action) && !waitsFor(p, s.Name, earlier.Name) {
 				t.Errorf("%s: %s does not wait for %s", p.Title, s.Name, earlier.Name)
 			}
 		}
-		isLast := s.Action == Restart && order[i+1].Action != Restart
+		isLast := s.Action == ActionRestart && order[i+1].Action != ActionRestart
 		if isLast && s.Party != leader || s.Final != (isLast && to.Minor != 6) {
 			t.Errorf("%s, led by %s: wrong step %+v", p.Title, leader, s)
 		}

@@ -1,6 +1,3 @@
-// Package upgrade has the rules for changing etcd's version on a live cluster: which versions may follow each
-// other, which settings they accept, and which machine does what. It reads no files and makes no requests;
-// package act executes the plans.
 package upgrade
 
 import (

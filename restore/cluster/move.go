@@ -4,15 +4,15 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
-	"etcd-steward/restore/move"
+	"etcd-steward/restore/install"
 )
 
 // Move gives the members the client URLs that they have at their new addresses. A clone forgets the old
 // members, so that no step contacts them.
-func (b *Basis) Move(to []manifest.ClusterMember, clone bool) error {
-	old := move.HostsOf(b.OldURLs())
+func (b *Basis) Move(to []object.ClusterMember, clone bool) error {
+	old := install.HostsOf(b.OldURLs())
 	for i := range b.Members {
 		m := &b.Members[i]
 		m.ClientURLs = nil
@@ -27,7 +27,7 @@ func (b *Basis) Move(to []manifest.ClusterMember, clone bool) error {
 		return nil
 	}
 	b.Old = nil
-	return move.CheckApart(b.hosts(), old)
+	return install.CheckCloneApart(b.hosts(), old)
 }
 
 func (b Basis) hosts() []string {
@@ -35,7 +35,7 @@ func (b Basis) hosts() []string {
 	for _, m := range b.Members {
 		urls = append(urls, m.PeerURLs...)
 	}
-	return move.HostsOf(urls)
+	return install.HostsOf(urls)
 }
 
 // Elsewhere returns the URLs that lead neither to loopback nor to the host of a new member.
@@ -44,7 +44,7 @@ func (b Basis) Elsewhere(urls []string) []string {
 		if !strings.Contains(u, "://") { // an endpoint needs no scheme
 			u = "//" + u
 		}
-		host := move.HostsOf([]string{u})
+		host := install.HostsOf([]string{u})
 		return len(host) == 0 || slices.Contains(b.hosts(), host[0])
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/plaintext"
 )
@@ -24,7 +24,7 @@ import (
 // Served describes the data that a booted etcd serves: Keys and HashKV at the requested revision, and the
 // newest one, which grows when leases expire.
 type Served struct {
-	manifest.Database
+	object.Database
 	Seconds float64 // of etcdutl's restore and etcd's start
 }
 

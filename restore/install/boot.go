@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 )
 
 // HoldEtcds holds every etcd of the machine that is not held. If there are any, it must be called before
 // Prepare: they would start on an empty directory as soon as their files are there, and Hold parks the
 // present manifest where Execute writes that of the kit.
-func HoldEtcds(ctx context.Context, c *setup.Control) error {
+func HoldEtcds(ctx context.Context, c *control.Control) error {
 	for i := range c.Machine.Etcds {
 		if e := &c.Machine.Etcds[i]; !e.Held && e.Kind != host.Container {
 			if err := c.Hold(ctx, e); err != nil {
@@ -26,7 +26,7 @@ func HoldEtcds(ctx context.Context, c *setup.Control) error {
 
 // Boot brings the machine to where a reboot would, except that every etcd is held until it has data. Units
 // that started with the kit's machine do so here, too. It returns the names of the units that it has started.
-func (p *Plan) Boot(ctx context.Context, c *setup.Control) (started []string, err error) {
+func (p *Plan) Boot(ctx context.Context, c *control.Control) (started []string, err error) {
 	if err := c.Services.Reload(ctx); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (p *Plan) Boot(ctx context.Context, c *setup.Control) (started []string, er
 	return started, err
 }
 
-func (p *Plan) enable(ctx context.Context, c *setup.Control, w *host.Workload) error {
+func (p *Plan) enable(ctx context.Context, c *control.Control, w *host.Workload) error {
 	if w.Kind != host.Unit || !slices.Contains(p.enabled, w.Unit) {
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // TestUnpackByHand runs the command of docs/restore/new-machines.md, which needs no steward.

@@ -1,6 +1,3 @@
-// Package install puts the files of a node kit on a machine, or below a directory. It writes only to the
-// places that a kit can change, keeps every file that it replaces, and never lets an etcd start: without data
-// it would serve an empty cluster.
 package install
 
 import (

@@ -17,12 +17,11 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/restore/install"
 )
 
@@ -92,7 +91,7 @@ func storedIn(t *testing.T, st store.Store, root string, id *age.X25519Identity)
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := kits.Of(r.Trusting(repotest.NewHost(t, "m1").Policy()).Documents())
+	all := kit.StoreOf(r.Trusting(repotest.NewHost(t, "m1").Policy()).Documents())
 	if _, _, err := all.Put(t.Context(), "m1", archive, []age.Recipient{id.Recipient()},
 		time.Now()); err != nil {
 		t.Fatal(err)
@@ -246,12 +245,14 @@ func TestKept(t *testing.T) {
 }
 
 // idle is a systemd that runs nothing.
-type idle struct{ setup.Services }
+type idle struct{ control.Services }
 
-func (idle) Do(context.Context, setup.Verb, string) error       { return nil }
-func (idle) Enable(context.Context, string, bool) error         { return nil }
-func (idle) Reload(context.Context) error                       { return nil }
-func (idle) State(context.Context, string) (setup.State, error) { return setup.State{}, nil }
+func (idle) Do(context.Context, control.Verb, string) error { return nil }
+func (idle) Enable(context.Context, string, bool) error     { return nil }
+func (idle) Reload(context.Context) error                   { return nil }
+func (idle) State(context.Context, string) (control.UnitState, error) {
+	return control.UnitState{}, nil
+}
 
 // TestPresentEtcd: an etcd without data that the machine has is held first. In the end, it has the definition
 // of the kit.
@@ -264,8 +265,8 @@ func TestPresentEtcd(t *testing.T) {
 			addUsers(t, there, os.Getuid())
 			want := string(k.Find(file).Data)
 			fixture.Put(t, there, file, want+"# older\n")
-			control := func() *setup.Control {
-				return &setup.Control{Machine: host.Detect(there), Services: idle{}}
+			control := func() *control.Control {
+				return &control.Control{Machine: host.Detect(there), Services: idle{}}
 			}
 			if err := install.HoldEtcds(t.Context(), control()); err != nil {
 				t.Fatal(err)

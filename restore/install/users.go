@@ -14,7 +14,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 // owner has the numbers of an entry's owner on this machine.
@@ -27,7 +27,7 @@ func (o owner) owns(st fs.FileInfo) bool {
 
 // userTable finds the users and groups of a machine by name.
 type userTable struct {
-	tree tree.Tree
+	tree conf.Tree
 	// real is set for this machine, whose users may be in other databases than /etc/passwd.
 	real bool
 	// lines create the users and groups that do not exist, as in sysusers.d(5). A user's line also creates

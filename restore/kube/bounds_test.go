@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/kubetest"
 )
 
 const podKey = "/registry/pods/n1/a"

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"etcd-steward/backup/wire"
+	"etcd-steward/backup/revision"
 )
 
 // Unserved returns why an API server on this data would not serve a custom resource; "" if it would. It needs
@@ -74,14 +74,14 @@ func dropsFields(stored, kept []byte, depth int) bool {
 		return false
 	}
 	left := map[protowire.Number][][]byte{}
-	err := wire.EachField(kept, func(field protowire.Number, _ uint64, data []byte) error {
+	err := revision.EachField(kept, func(field protowire.Number, _ uint64, data []byte) error {
 		left[field] = append(left[field], data)
 		return nil
 	})
 	if err != nil {
 		return false // a string, not a message
 	}
-	err = wire.EachField(stored, func(field protowire.Number, number uint64, data []byte) error {
+	err = revision.EachField(stored, func(field protowire.Number, number uint64, data []byte) error {
 		dropped := number != 0 || len(data) > 0
 		if values := left[field]; len(values) > 0 {
 			dropped, left[field] = dropsFields(data, values[0], depth-1), values[1:]

@@ -15,11 +15,9 @@ import (
 	cbor "k8s.io/apimachinery/pkg/runtime/serializer/cbor/direct"
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
-	"etcd-steward/backup/wire"
+	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/restore/kube/internal/bounds"
-	"etcd-steward/restore/kube/internal/versions"
 )
 
 // The first bytes of the binary formats.
@@ -82,9 +80,9 @@ func (o *Object) content() (c content, err error) {
 func (c content) checkBounds(into Message) error {
 	switch {
 	case c.json != nil:
-		return bounds.JSON(c.json, into)
+		return checkJSONBounds(c.json, into)
 	case into != nil:
-		return bounds.Protobuf(c.message, into)
+		return checkProtobufBounds(c.message, into)
 	}
 	return nil
 }
@@ -93,7 +91,7 @@ func (c content) checkBounds(into Message) error {
 // once.
 func fieldOf(message []byte, want protowire.Number) (value []byte) {
 	n := 0
-	err := wire.EachField(message, func(field protowire.Number, _ uint64, data []byte) error {
+	err := revision.EachField(message, func(field protowire.Number, _ uint64, data []byte) error {
 		if field == want {
 			value, n = data, n+1
 		}
@@ -178,9 +176,9 @@ func (o *Object) Typed() (runtime.Object, error) {
 		return nil, o.malformed(badFields)
 	}
 	kind := c.kind.GroupVersionKind()
-	if c.json == nil && versions.IsAlpha(kind) {
-		c.json, err = versions.AlphaJSON(kind, c.message)
-		if err != nil && !errors.Is(err, versions.ErrUnknownField) {
+	if c.json == nil && IsAlpha(kind) {
+		c.json, err = AlphaJSON(kind, c.message)
+		if err != nil && !errors.Is(err, ErrUnknownField) {
 			return nil, o.malformed(badFields)
 		}
 	}
@@ -239,7 +237,7 @@ func (o *Object) Decode() (*unstructured.Unstructured, error) {
 // lacksStatus reports whether the object was stored before its type had a status.
 func (o *Object) lacksStatus(value runtime.Object) bool {
 	m, ok := value.(Message)
-	if !ok || !versions.HasLateStatus(o.Group, o.Resource) {
+	if !ok || !HasLateStatus(o.Group, o.Resource) {
 		return false
 	}
 	c, _ := o.content() // the value was decoded from the content

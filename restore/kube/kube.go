@@ -1,8 +1,3 @@
-// Package kube reads the objects of Kubernetes as etcd stores them, without an API server.
-//
-// A decoded object equals what an API server of the same version serves. An object that is encrypted,
-// damaged or of an unknown type is still listed: only decoding it fails. Memory does not grow with the number
-// of objects.
 package kube
 
 import "etcd-steward/internal/term"

@@ -12,7 +12,7 @@ import (
 
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -71,7 +71,7 @@ func ResemblesObject(value []byte) bool {
 // choosePrefix searches all keys for objects. An etcd that holds only events has no namespaces.
 func (r *Reader) choosePrefix(ctx context.Context, fixed bool) error {
 	var found []string
-	for kv, err := range r.Keys(ctx, keys.Prefix("")) {
+	for kv, err := range r.Keys(ctx, query.Prefix("")) {
 		if err != nil {
 			return err
 		}

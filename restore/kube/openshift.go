@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/internal/term"
 )
 
@@ -20,7 +20,7 @@ func (r *Reader) Unread(ctx context.Context, namespace string) (string, error) {
 	}
 	const maxNamed = 5
 	n, named := 0, []string{}
-	for kv, err := range r.Keys(ctx, keys.Prefix(openShiftOwn)) {
+	for kv, err := range r.Keys(ctx, query.Prefix(openShiftOwn)) {
 		if err != nil {
 			return "", err
 		}

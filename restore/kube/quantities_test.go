@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/resource"
-
-	"etcd-steward/restore/kube/internal/bounds"
 )
 
 // withQuantity returns a value of a type for each place at which it can have a quantity.
@@ -54,7 +52,7 @@ func TestEveryQuantity(t *testing.T) {
 				m := v.Interface().(Message)
 				message, _ := m.Marshal()
 				document, _ := json.Marshal(m)
-				a, b := bounds.Protobuf(message, m), bounds.JSON(document, m)
+				a, b := checkProtobufBounds(message, m), checkJSONBounds(document, m)
 				if (a == nil) != ok || (b == nil) != ok {
 					t.Errorf("%s %s: protobuf: %v; JSON: %v", kind, document, a, b)
 				}

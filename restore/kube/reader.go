@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
 )
 
@@ -21,7 +21,7 @@ const DefaultPrefix = "/registry"
 const maxTypes = 20_000
 
 // A Source returns the keys of a range in order. A KeyValue is valid until the next one.
-type Source func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error]
+type Source func(ctx context.Context, r query.Range) iter.Seq2[revision.KeyValue, error]
 
 // A Decrypter opens values that are encrypted at rest. It returns kit.ErrNoKey if it has no key of the name
 // that the value asks for.
@@ -191,17 +191,17 @@ func (r *Reader) learnType(o *Object) *storedType {
 }
 
 // Range returns the smallest range of keys that holds all objects of a query.
-func (r *Reader) Range(q Query) keys.Range {
-	span := keys.Prefix(r.prefix)
+func (r *Reader) Range(q Query) query.Range {
+	span := query.Prefix(r.prefix)
 	for i, t := range q.Types {
 		ref := t.Ref("", "")
 		if t.Namespaced {
 			ref.Namespace = q.Namespace
 		}
-		one := keys.Prefix(r.Key(ref))
+		one := query.Prefix(r.Key(ref))
 		if q.Name != "" && t.Namespaced == (ref.Namespace != "") {
 			key := r.Key(ref) + q.Name
-			one = keys.Range{Key: []byte(key), End: []byte(key + "\x00")}
+			one = query.Range{Key: []byte(key), End: []byte(key + "\x00")}
 		}
 		if i == 0 || bytes.Compare(one.Key, span.Key) < 0 {
 			span.Key = one.Key
@@ -214,7 +214,7 @@ func (r *Reader) Range(q Query) keys.Range {
 }
 
 // Keys returns the keys of a range from the Source, whether they are objects or not.
-func (r *Reader) Keys(ctx context.Context, span keys.Range) iter.Seq2[revision.KeyValue, error] {
+func (r *Reader) Keys(ctx context.Context, span query.Range) iter.Seq2[revision.KeyValue, error] {
 	return func(yield func(revision.KeyValue, error) bool) {
 		if r.source == nil {
 			yield(revision.KeyValue{}, errors.New("list objects: the reader has no source"))

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/kubetest"
 )
 
 func must(t *testing.T, err error) {
@@ -216,7 +216,7 @@ func TestSourceFails(t *testing.T) {
 	s, damaged := kubetest.New(kubetest.System), errors.New("damaged")
 	for _, prefix := range []string{"", "/other"} {
 		calls := 0
-		source := func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+		source := func(ctx context.Context, r query.Range) iter.Seq2[revision.KeyValue, error] {
 			if calls++; calls == 1 {
 				return s.Source(ctx, r)
 			}

@@ -38,11 +38,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
-
-	"etcd-steward/restore/kube/internal/versions"
 )
 
-// scheme has the Go types that decode what API servers store: see versions.Newest. It is built on first use,
+// scheme has the Go types that decode what API servers store: see NewestKind. It is built on first use,
 // so that other commands do not pay for it.
 var scheme = sync.OnceValue(func() *runtime.Scheme {
 	s := runtime.NewScheme()
@@ -92,7 +90,7 @@ type Message interface {
 // NewMessage returns an empty value of a built-in kind, if this build knows it in that version. Versions
 // with the same fields share the Go type of the newest.
 func NewMessage(kind schema.GroupVersionKind) (Message, bool) {
-	object, err := scheme().New(versions.Newest(kind))
+	object, err := scheme().New(NewestKind(kind))
 	m, ok := object.(Message)
 	return m, ok && err == nil
 }
@@ -111,7 +109,7 @@ func asServed(m Message, kind schema.GroupVersionKind) (runtime.Object, error) {
 		m, kind.Version = crd, "v1"
 	}
 	fillOnRead(m)
-	return versions.Promote(m, kind)
+	return PromoteVersion(m, kind)
 }
 
 // fillOnRead sets the fields that an API server serves without having stored them.

@@ -13,10 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/internal/versions"
-	"etcd-steward/restore/kube/kubetest"
-	"etcd-steward/restore/kube/tree"
 )
 
 // TestStoredVersions has values that real API servers wrote, and what they served for them, without status.
@@ -36,13 +34,13 @@ func TestStoredVersions(t *testing.T) {
 			u, err := o.Decode()
 			must(t, err)
 			if u.GetKind() == "ResourceClaimTemplate" { // there and back, except for the abandoned design
-				err := versions.ToServed(u, []string{"v1"})
-				requests := tree.Map(u.Object).Items("spec.spec.devices.requests")
+				err := kube.ToServedVersion(u, []string{"v1"})
+				requests := kube.Map(u.Object).Items("spec.spec.devices.requests")
 				if (err != nil) != (c.Release == "1.29") || err == nil && requests[0].Int("exactly.count") != 2 {
 					t.Errorf("as v1: %v, %v", u, err)
 				}
 			}
-			must(t, versions.ToServed(u, []string{c.Served.GroupVersionKind().Version}))
+			must(t, kube.ToServedVersion(u, []string{c.Served.GroupVersionKind().Version}))
 			u.SetManagedFields(nil)
 			u.SetResourceVersion("")
 			delete(u.Object, "status")
@@ -100,7 +98,7 @@ func TestOldCRDKeepsUnknownFields(t *testing.T) {
 	u := kubetest.Parse(crd + "{preserveUnknownFields: true, versions: [{}, {schema: {openAPIV3Schema: {properties: {a: {type: array}}}}}]}}")[0]
 	want := kubetest.Parse(crd + "{versions: [{schema: {openAPIV3Schema: {type: object, " + keep + "}}}, " +
 		"{schema: {openAPIV3Schema: {type: object, " + keep + ", properties: {a: {type: array, items: {" + keep + "}}}}}}]}}")[0]
-	notes, err := versions.Convert(u, []string{"v1"})
+	notes, err := kube.ConvertVersion(u, []string{"v1"})
 	if d := cmp.Diff(want, u); d != "" || err != nil || len(notes) != 1 {
 		t.Errorf("%q, %v\n%s", notes, err, d)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // combine gives each damaged directory the database of the newest snapshot or sound member that its log

@@ -16,10 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // ordinaryCut is the model for which the manual gives its figures.
@@ -324,7 +324,7 @@ func TestLostLastWrite(t *testing.T) {
 // applyLogOf opens a data directory as --from-file does.
 func applyLogOf(t *testing.T, dir string, o Options) error {
 	t.Helper()
-	f, err := anyfile.Open(t.Context(), dir, anyfile.Options{Scratch: t.TempDir()})
+	f, err := foreign.Open(t.Context(), dir, foreign.Options{Scratch: t.TempDir()})
 	must(t, err)
 	defer f.Close()
 	o.Checker = checker

@@ -20,9 +20,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/integration/lab"
-	"etcd-steward/restore/survivor/internal/applier"
-	"etcd-steward/restore/survivor/internal/audit"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // TestAppliedAsEtcdDoes sends random requests to etcd, which refuses many, and copies its database now and
@@ -197,7 +195,7 @@ func (d *differential) copy() {
 }
 
 func leasesOfFile(t *testing.T, path string) (ids []int64) {
-	var stored applier.Settings
+	var stored salvage.ApplierSettings
 	must(t, dbfile.Read(path, func(f *dbfile.File) error {
 		return f.Settings(func(bucket string, key, value []byte) { must(t, stored.Add(bucket, key, value)) })
 	}))
@@ -205,7 +203,7 @@ func leasesOfFile(t *testing.T, path string) (ids []int64) {
 }
 
 // log returns a function that gives a part of the member's log.
-func (d *differential) log() func(first, last uint64) applier.Log {
+func (d *differential) log() func(first, last uint64) salvage.Log {
 	dir, requests := filesOf(d.c.DataDir(0), "").wal, map[uint64][]byte{}
 	log, err := readLog(dir, 0, Position{})
 	must(d.t, err)
@@ -213,7 +211,7 @@ func (d *differential) log() func(first, last uint64) applier.Log {
 		d.t.Fatalf("the log ends at index %d", log.last.Index)
 	}
 	log.requests(d.t.Context(), dir, func(index uint64, request []byte) { requests[index] = request })
-	return func(first, last uint64) applier.Log {
+	return func(first, last uint64) salvage.Log {
 		return func(visit func(uint64, []byte)) error {
 			for index := first; index <= min(last, log.last.Index); index++ {
 				visit(index, requests[index])
@@ -229,7 +227,7 @@ func (d *differential) judge() {
 		for range 10 {
 			first := 1 + d.rng.Uint64N(c.index)
 			must(t, dbfile.Read(c.path, func(f *dbfile.File) error {
-				r, err := audit.Check(t.Context(), f, part(first, math.MaxUint64))
+				r, err := salvage.Audit(t.Context(), f, part(first, math.MaxUint64))
 				if r.Doubt != "" {
 					t.Errorf("index %d, with the log from %d, is sound, but %s", c.index, first, r.Doubt)
 				}

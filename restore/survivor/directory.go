@@ -13,7 +13,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // Directory is what a data directory, or a copy of one, says about itself.

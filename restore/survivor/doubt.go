@@ -7,21 +7,20 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/survivor/internal/applier"
-	"etcd-steward/restore/survivor/internal/audit"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // audit compares the database with its own revisions, and with the part of a log that it includes.
 func (d *Directory) audit(ctx context.Context, log *raftLog) error {
 	return dbfile.Read(d.db, func(f *dbfile.File) error {
-		r, err := audit.Check(ctx, f, d.ownLog(ctx, log))
+		r, err := salvage.Audit(ctx, f, d.ownLog(ctx, log))
 		d.Doubt, d.ComparedKeys, d.confirmed = r.Doubt, r.Compared, r.Confirmed
 		return err
 	})
 }
 
 // ownLog returns the requests of a log if that has led to the database, and otherwise nil.
-func (d *Directory) ownLog(ctx context.Context, log *raftLog) applier.Log {
+func (d *Directory) ownLog(ctx context.Context, log *raftLog) salvage.Log {
 	// Entries that a snapshot from the leader has overridden stay in the files. etcd 3.4 notes no term.
 	includes := log.span.end >= d.Applied.Index && log.continues(log.span.after) &&
 		(d.Applied.Term == 0 || log.span.has(d.Applied))

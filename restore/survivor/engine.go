@@ -5,7 +5,7 @@ import (
 
 	"github.com/coreos/go-semver/semver"
 
-	"etcd-steward/internal/host/program"
+	"etcd-steward/internal/host/control"
 )
 
 // engine is an etcd program.
@@ -17,6 +17,6 @@ type engine struct {
 
 // findEngine returns the first program that can read the log of an etcd of this version.
 func findEngine(ctx context.Context, o Options, version string) (engine, error) {
-	e, err := program.Find(ctx, o.Programs, o.Own, version)
+	e, err := control.FindProgram(ctx, o.Programs, o.Own, version)
 	return engine{e.Path, e.Version, e.Own}, err
 }

@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
 )
 
 // Relation is how the history of a survivor relates to the one in the store.
@@ -94,7 +94,7 @@ func (r Result) Compare(ctx context.Context, from *repo.Repo, ids []age.Identity
 		return h
 	}
 	h.Winner = Survivor
-	if memberdata.AgainstStore(int64(h.Survived), int64(h.Stored), memberdata.Same) == memberdata.Included {
+	if probe.DiskAgainstStore(int64(h.Survived), int64(h.Stored), probe.ContentSame) == probe.DiskIncluded {
 		h.Winner = Store
 	}
 	return h

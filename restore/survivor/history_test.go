@@ -14,12 +14,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
 )
 
@@ -60,7 +60,7 @@ func recordWords(t *testing.T, c *lab.Cluster, r *repo.Repo, to age.Recipient, w
 	o.Spool.Dir, o.Spool.Recipients = t.TempDir(), []age.Recipient{to}
 	_, err := backup.Create(t.Context(), o)
 	must(t, err)
-	rec, err := record.New(record.Options{
+	rec, err := recorder.New(recorder.Options{
 		Repo: r, Cluster: o.Cluster, Recipients: o.Spool.Recipients, Host: "test", ProofEvery: -1,
 		SpoolDir: filepath.Join(t.TempDir(), "spool"), Flush: 100 * time.Millisecond,
 		Progress: 200 * time.Millisecond, MarkEvery: 200 * time.Millisecond,

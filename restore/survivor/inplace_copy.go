@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plaintext"
 )
 
@@ -27,7 +27,7 @@ func (p *InPlace) directories() []string {
 // buildSuccessors copies a directory for etcd's user, with the whole log committed. So the original stays
 // unchanged, and root writes to no file that another user controls.
 func (p *InPlace) buildSuccessors(ctx context.Context, d *Directory, tag string) (err error) {
-	uid, gid, err := setup.RunsAs(p.Control.Machine, p.Etcd)
+	uid, gid, err := control.RunsAs(p.Control.Machine, p.Etcd)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (p *InPlace) buildSuccessors(ctx context.Context, d *Directory, tag string)
 		if failed != nil {
 			return failed
 		}
-		s, failed := scratch.New(filepath.Dir(next), size+copyGrowth)
+		s, failed := rebuild.NewScratchDir(filepath.Dir(next), size+copyGrowth)
 		if failed != nil {
 			return fail.Hint(failed, "make room for a copy of "+dir+" on its disk")
 		}

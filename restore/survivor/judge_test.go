@@ -9,7 +9,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // dirOf returns the directory of member id in a cluster of n voters, with its last entry.

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/survivor/internal/salvage"
+	"etcd-steward/restore/survivor/salvage"
 )
 
 // isHarmed reports whether the database is unusable, or may have wrong data.

@@ -11,13 +11,12 @@ import (
 	"strings"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/space"
 )
 
 // open reads a source. Anything but a data directory is searched for one, or for a snapshot.
@@ -41,7 +40,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	}
 	f, err := c.unpack(ctx, s.Path)
 	switch {
-	case isDir && errors.Is(err, anyfile.ErrNoDatabase): // an empty one is listed beside the others
+	case isDir && errors.Is(err, foreign.ErrNoDatabase): // an empty one is listed beside the others
 		return read(ctx, c.options.Checker, s.Path, parts)
 	case errors.Is(err, dbfile.ErrDamaged),
 		f != nil && fail.ExitCode(err) == fail.Wanting && len(c.options.From) > 1: // another one may be whole
@@ -52,7 +51,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 		return d, nil
 	case errors.Is(err, os.ErrNotExist):
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
-	case errors.Is(err, anyfile.ErrNoDatabase):
+	case errors.Is(err, foreign.ErrNoDatabase):
 		return nil, fail.New(fail.Usage, err, fail.AdviceOf(err))
 	case err != nil:
 		return nil, err
@@ -60,7 +59,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	return readArchived(ctx, c.options.Checker, f)
 }
 
-func (c *Case) unpack(ctx context.Context, name string) (f *anyfile.File, err error) {
+func (c *Case) unpack(ctx context.Context, name string) (f *foreign.File, err error) {
 	o := c.options
 	if err := RefuseV2Snapshot(name); err != nil {
 		return nil, err
@@ -68,7 +67,7 @@ func (c *Case) unpack(ctx context.Context, name string) (f *anyfile.File, err er
 	if o.Unpack != nil {
 		f, err = o.Unpack(ctx, name)
 	} else {
-		f, err = anyfile.Open(ctx, name, anyfile.Options{Scratch: filepath.Dir(o.To)})
+		f, err = foreign.Open(ctx, name, foreign.Options{Scratch: filepath.Dir(o.To)})
 	}
 	if err != nil {
 		return nil, err
@@ -77,12 +76,12 @@ func (c *Case) unpack(ctx context.Context, name string) (f *anyfile.File, err er
 	case f.WAL != "":
 		return f, nil
 	case o.SkipHashCheck:
-		return f, f.Seal(ctx, anyfile.AcceptReopened)
+		return f, f.Seal(ctx, foreign.AcceptReopened)
 	}
-	return f, f.Seal(ctx, anyfile.AcceptCopied)
+	return f, f.Seal(ctx, foreign.AcceptCopied)
 }
 
-func readArchived(ctx context.Context, c Checker, f *anyfile.File) (*Directory, error) {
+func readArchived(ctx context.Context, c Checker, f *foreign.File) (*Directory, error) {
 	d, err := read(ctx, c, f.Name, files{f.DB, f.WAL})
 	if err != nil {
 		return nil, f.Explain(err)
@@ -119,7 +118,7 @@ var ErrLogUnused = errors.New("the write-ahead log cannot be applied")
 // ApplyLog replaces the database of a data directory by a copy that has all writes of its log. No etcd is
 // needed if the database has them already. Of the options, it uses Checker, Programs and Own. SkipHashCheck
 // accepts a damaged log up to the damage, and Force a database that is known to lack writes.
-func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
+func ApplyLog(ctx context.Context, o Options, f *foreign.File) error {
 	d, err := readArchived(ctx, o.Checker, f)
 	if err == nil {
 		err = d.refuseV2()
@@ -154,7 +153,7 @@ func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 	}
 	o.To = filepath.Join(dir, "db")
 	c := &Case{Verdict: Verdict{Ranked: []*Directory{d}}, options: o}
-	if _, err := c.Recover(ctx); errors.Is(err, space.ErrReserve) {
+	if _, err := c.Recover(ctx); errors.Is(err, disk.ErrReserve) {
 		return f.Explain(err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", ErrLogUnused, err)

@@ -1,9 +1,3 @@
-// Package survivor recovers a cluster that has lost its quorum from the data directories that are left. It
-// says what they prove, and makes a snapshot file of the best one, for a normal restore. The directories stay
-// as they are: etcd runs on a copy, without a network.
-//
-// A stock `etcd --force-new-cluster` on the directory itself throws acknowledged writes away, and ends the
-// members that still run. docs/restore/lost-quorum.md has both. [InPlace] uses it where neither can happen.
 package survivor
 
 import (
@@ -18,10 +12,10 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -46,7 +40,7 @@ type Running struct {
 type Options struct {
 	From []Source
 	// Unpack opens a source that is no data directory. By default, only unencrypted local files are read.
-	Unpack func(ctx context.Context, name string) (*anyfile.File, error)
+	Unpack func(ctx context.Context, name string) (*foreign.File, error)
 	// SkipHashCheck accepts a snapshot that a program has opened for writing.
 	SkipHashCheck bool
 	// Checker is required by [Examine].
@@ -79,8 +73,8 @@ type Case struct {
 	Verdict
 	options  Options
 	running  []Running
-	unpacked []*anyfile.File
-	scratch  []*scratch.Dir
+	unpacked []*foreign.File
+	scratch  []*rebuild.ScratchDir
 	stored   *StoredPoint
 }
 
@@ -144,8 +138,8 @@ func (o Options) judgeQuorum(dirs []*Directory, running []Running) (Verdict, err
 }
 
 // newScratch creates a working directory beside the result.
-func newScratch(to string, space int64) (*scratch.Dir, error) {
-	dir, err := scratch.New(filepath.Dir(to), space)
+func newScratch(to string, space int64) (*rebuild.ScratchDir, error) {
+	dir, err := rebuild.NewScratchDir(filepath.Dir(to), space)
 	return dir, fail.Hint(err, "choose a file on another disk with --to")
 }
 

@@ -1,5 +1,3 @@
-// Package object has the IDs of a repository and the names of its objects. It parses exactly the names that
-// it creates.
 package object
 
 import (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/repotest"
 )
 
 func TestKeys(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 )
@@ -219,10 +219,10 @@ func (h *timed) checkWindow(t *testing.T, fault string, p Policy, ds []Decision,
 			removed++
 		}
 	}
-	var all, kept []cover.Snapshot
+	var all, kept []changelog.Snapshot
 	for _, d := range ds {
 		if d.Item.Good {
-			s := cover.Snapshot{
+			s := changelog.Snapshot{
 				Entry:   repo.Entry{Timeline: lineA, Revision: d.Item.Revision, ID: d.Item.ID},
 				Compact: d.Item.Compact,
 			}
@@ -232,7 +232,7 @@ func (h *timed) checkWindow(t *testing.T, fault string, p Policy, ds []Decision,
 			}
 		}
 	}
-	before, after := cover.Windows(all, h.segs), cover.Windows(kept, stay)
+	before, after := changelog.Windows(all, h.segs), changelog.Windows(kept, stay)
 	recorded := func(r object.Revision) bool {
 		return slices.ContainsFunc(h.segs, func(s object.Segment) bool { return s.First <= r && r <= s.Last })
 	}
@@ -245,7 +245,7 @@ func (h *timed) checkWindow(t *testing.T, fault string, p Policy, ds []Decision,
 		if !until.After(begins) || at.After(begins) && !recorded(r) || !at.After(begins) && !recorded(r+1) {
 			continue
 		}
-		if len(cover.Holding(before, r)) > 0 && len(cover.Holding(after, r)) == 0 {
+		if len(changelog.WindowsHolding(before, r)) > 0 && len(changelog.WindowsHolding(after, r)) == 0 {
 			t.Fatalf(
 				"%s dated wrong, %v: revision %d of %v to %v was a restore point and is none any "+
 					"more\nbefore %+v\nafter %+v", fault, p, r, at, until, before, after)

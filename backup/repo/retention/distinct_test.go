@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
@@ -15,15 +15,15 @@ import (
 
 // usersAt returns the users that a restore of a revision gives; "" if it fails.
 func (h history) usersAt(rev object.Revision, rotten map[string]bool) string {
-	var snaps []cover.Snapshot
+	var snaps []changelog.Snapshot
 	users := map[object.SnapshotID]string{}
 	for _, it := range h.items {
 		users[it.ID] = it.Auth
-		snaps = append(snaps, cover.Snapshot{
+		snaps = append(snaps, changelog.Snapshot{
 			Entry: repo.Entry{ID: it.ID, Timeline: lineA, Revision: it.Revision}, Compact: it.Compact,
 		})
 	}
-	p, err := cover.Cover(snaps, h.segs, lineA, rev)
+	p, err := changelog.Cover(snaps, h.segs, lineA, rev)
 	if err != nil || slices.ContainsFunc(p.Segments, func(s object.Segment) bool { return rotten[s.Key] }) {
 		return ""
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
@@ -51,12 +51,12 @@ func denseHistory(rng *rand.Rand) (h history) {
 func (h *history) membersOf(s object.Segment) []object.Segment {
 	i, _ := slices.BinarySearchFunc(h.segs, s.First,
 		func(m object.Segment, first object.Revision) int { return int(m.First - first) })
-	return h.segs[i : i+fold.Count(s)]
+	return h.segs[i : i+repo.CountSegments(s)]
 }
 
 // foldedFor returns the segments with all folds that are not mixed.
 func (h *history) foldedFor(p Policy) []object.Segment {
-	segs := fold.Sequences(h.segs, fold.Every)
+	segs := repo.FoldSequences(h.segs, repo.EveryFold)
 	for {
 		mixed := MixedFolds(p, h.items, segs, now, nil)
 		if len(mixed) == 0 {

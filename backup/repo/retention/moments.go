@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -380,7 +380,7 @@ func overdueMoments(p Policy, ds []Decision, segs []SegmentDecision, now time.Ti
 			mixed[d.Segment.Fold] = true
 		}
 		if !d.Keep && goes[d.Segment.Key] {
-			n += fold.Count(d.Segment)
+			n += repo.CountSegments(d.Segment)
 		}
 	}
 	return n, mixed

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 )
@@ -208,23 +208,23 @@ func checkMoments(t *testing.T, p Policy, ds []Decision, segs []SegmentDecision)
 			t.Fatalf("%v: %+v is removed", p, d)
 		}
 	}
-	windows := func(segs []object.Segment, counts func(Decision) bool) []cover.Window {
-		var snaps []cover.Snapshot
+	windows := func(segs []object.Segment, counts func(Decision) bool) []changelog.Window {
+		var snaps []changelog.Snapshot
 		for _, d := range ds {
 			if d.Item.Good && counts(d) {
-				snaps = append(snaps, cover.Snapshot{Entry: repo.Entry{
+				snaps = append(snaps, changelog.Snapshot{Entry: repo.Entry{
 					Timeline: d.Item.Timeline,
 					Revision: d.Item.Revision, ID: d.Item.ID,
 				}, Compact: d.Item.Compact})
 			}
 		}
-		return cover.Windows(snaps, segs)
+		return changelog.Windows(snaps, segs)
 	}
 	past := func(d Decision) bool { return !d.Item.Time.After(now.Add(object.SkewMax)) }
 	before, after := windows(all, past), windows(stay, func(d Decision) bool { return past(d) && d.Keep })
-	holds := func(ws []cover.Window, line object.Timeline, r object.Revision) bool {
-		return slices.ContainsFunc(cover.Holding(ws, r),
-			func(w cover.Window) bool { return w.Timeline == line })
+	holds := func(ws []changelog.Window, line object.Timeline, r object.Revision) bool {
+		return slices.ContainsFunc(changelog.WindowsHolding(ws, r),
+			func(w changelog.Window) bool { return w.Timeline == line })
 	}
 	for _, line := range []object.Timeline{lineA, {Cluster: 0xa, Cut: 2}} {
 		from, newest, alive := windowOf(p, line, ds, all)

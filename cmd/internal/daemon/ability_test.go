@@ -10,10 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 func TestImpairedDaemonGoesLast(t *testing.T) {
@@ -102,7 +101,7 @@ func TestNewClusterIDAwaitsBackups(t *testing.T) {
 
 func TestSnapshotAfterCorrupt(t *testing.T) {
 	c := &cluster{state: newState().cluster("main"), health: newHealthState(), maxAge: time.Hour}
-	m := &manifest.Manifest{ID: object.NewSnapshotID(time.Now().Add(-time.Minute))}
+	m := &object.Manifest{ID: object.NewSnapshotID(time.Now().Add(-time.Minute))}
 	m.Database.Alarms = []string{"CORRUPT"}
 	c.state.storeAnswered(holding{newest: m})
 	for _, alarms := range [][]probe.Alarm{{{Kind: "CORRUPT"}}, nil} {

@@ -1,15 +1,15 @@
 package daemon
 
 import (
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health"
 )
 
 // surroundings are what the last survey has shown about the place of the daemon.
 type surroundings struct {
-	use    incident.Use
+	use    recovery.Use
 	inPods bool // the members run in other pods
 	// hadEtcd reports that any survey found a unit or a manifest of etcd here, and hasEtcd that the last did.
 	hadEtcd, hasEtcd bool
@@ -42,14 +42,14 @@ func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) {
 	s.inPods = in.Place.Pods != nil
 	s.hadEtcd = s.hasEtcd || w.state.lastSurroundings().hadEtcd
 	if w.machine != nil {
-		s.use = incident.UseOfRecover(in, found)
+		s.use = recovery.UseOfRecover(in, found)
 	}
 	w.state.around.Store(&s)
 }
 
 // firstAdvice returns the advice of a finding for the pages. h can be nil.
 func (h *healthState) firstAdvice(f health.Finding) hint.Text {
-	return incident.FirstAdvice(f, h.lastSurroundings().use, hint.F("as root on a master: {steward recover}"))
+	return recovery.FirstAdvice(f, h.lastSurroundings().use, hint.F("as root on a master: {steward recover}"))
 }
 
 // oneCommand returns the advice of a finding for a message, which leaves any choice between commands to

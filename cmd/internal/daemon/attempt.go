@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/cmd/internal/pruning"
 )
 
 // claim is the tick of an attempt: one of the schedule, or the moment of a demand.
@@ -21,12 +21,12 @@ type claim struct {
 }
 
 // tryDemand makes one attempt at demanded work.
-func (r *runner) tryDemand(ctx context.Context, now time.Time) (lease.Outcome, error) {
+func (r *runner) tryDemand(ctx context.Context, now time.Time) (coord.LeaseOutcome, error) {
 	o, _, err := r.attempt(ctx, claim{
 		tick: now, ttl: leaseFor(demandPeriod), done: r.job.met,
 		demanded: true,
 	})
-	if err == nil && o == lease.Mine {
+	if err == nil && o == coord.LeaseMine {
 		ctx, cancel := context.WithTimeout(ctx, r.job.limit)
 		defer cancel()
 		defer r.pulse.beatDuring(ctx, r.id)()
@@ -37,7 +37,7 @@ func (r *runner) tryDemand(ctx context.Context, now time.Time) (lease.Outcome, e
 
 // attempt claims the tick and does the work if the claim succeeds. If another daemon holds the tick, it
 // returns when that lease expires.
-func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Time, error) {
+func (r *runner) attempt(loop context.Context, w claim) (coord.LeaseOutcome, time.Time, error) {
 	ctx, cancel := context.WithTimeout(r.work, r.job.limit)
 	defer cancel()
 	defer r.after()
@@ -45,12 +45,12 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 
 	l, o := r.takeLease(ctx, w)
 	err := ctx.Err()
-	if o == lease.Mine {
+	if o == coord.LeaseMine {
 		err = r.myTurn(ctx, loop, l, w)
 	}
 	switch {
 	case err == nil:
-		if o == lease.Held {
+		if o == coord.LeaseHeld {
 			return o, l.Status().Until, nil
 		}
 		r.state.settled()
@@ -61,16 +61,16 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 			r.log.Warn("store credentials do not allow this job (expected on a master)", "error", err, "hint",
 				"run it on a janitor with its own credentials, and set schedule: never here")
 		}
-		return lease.Done, time.Time{}, nil
+		return coord.LeaseDone, time.Time{}, nil
 	case errors.Is(err, pruning.ErrOtherHost):
 		if r.state.deny(err.Error()) {
 			r.log.Warn("this host does not prune", "reason", err, "hint", hintOf(err))
 		}
-		return lease.Done, time.Time{}, nil
+		return coord.LeaseDone, time.Time{}, nil
 	case errors.Is(err, errPaused):
 		r.state.idle()
 		r.log.Info("attempt stopped by a pause", "tick", w.tick)
-		return lease.Held, time.Time{}, nil
+		return coord.LeaseHeld, time.Time{}, nil
 	case errors.Is(err, errStopping):
 		return o, time.Time{}, err
 	case r.work.Err() != nil:
@@ -84,11 +84,11 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 
 // takeLease claims a tick. The lease only spares double work, so without an answer the tick is this daemon's,
 // with a nil lease. A prune has a lock of its own.
-func (r *runner) takeLease(ctx context.Context, w claim) (*lease.Lease, lease.Outcome) {
+func (r *runner) takeLease(ctx context.Context, w claim) (*coord.Lease, coord.LeaseOutcome) {
 	ask, cancel := context.WithTimeout(ctx, w.ttl)
 	defer cancel()
-	l, o, err := lease.Take(ask, r.store, leaseKey(r.job.name),
-		lease.Claim{Holder: r.holder, Tick: w.tick, TTL: w.ttl})
+	l, o, err := coord.TakeLease(ask, r.store, leaseKey(r.job.name),
+		coord.LeaseClaim{Holder: r.holder, Tick: w.tick, TTL: w.ttl})
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return l, o
@@ -98,7 +98,7 @@ func (r *runner) takeLease(ctx context.Context, w claim) (*lease.Lease, lease.Ou
 		r.alone = true
 		r.log.Warn("store credentials do not allow leases, working without them", "error", err)
 	}
-	return nil, lease.Mine
+	return nil, coord.LeaseMine
 }
 
 // errPaused is returned by a job that stops for a pause. Its tick stays due.
@@ -111,7 +111,7 @@ var errStopping = errors.New("stopping")
 func leaseKey(job string) string { return "coordination/jobs/" + job + ".json" }
 
 // myTurn does the work and releases the lease, if there is one.
-func (r *runner) myTurn(ctx, loop context.Context, l *lease.Lease, w claim) error {
+func (r *runner) myTurn(ctx, loop context.Context, l *coord.Lease, w claim) error {
 	result := "done before"
 	already, err := w.isDone(ctx)
 	switch {
@@ -162,7 +162,7 @@ func (w claim) isDone(ctx context.Context) (bool, error) {
 }
 
 // runHeld runs the job and renews the lease. The job outlasts a lost lease: whoever has it may fail too.
-func (r *runner) runHeld(ctx context.Context, l *lease.Lease) error {
+func (r *runner) runHeld(ctx context.Context, l *coord.Lease) error {
 	if l != nil {
 		held, stop := l.Hold(ctx)
 		defer stop()

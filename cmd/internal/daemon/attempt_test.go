@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/internal/wait"
 )
 
@@ -21,8 +21,8 @@ func TestHolderDies(t *testing.T) {
 		st, h := newStore(t), &history{}
 		tick := time.Now()
 		ttl := leaseFor(6 * time.Hour)
-		if _, o, err := lease.Take(t.Context(), st, leaseKey("work"),
-			lease.Claim{Holder: "killed", Tick: tick, TTL: ttl}); err != nil || o != lease.Mine {
+		if _, o, err := coord.TakeLease(t.Context(), st, leaseKey("work"),
+			coord.LeaseClaim{Holder: "killed", Tick: tick, TTL: ttl}); err != nil || o != coord.LeaseMine {
 			t.Fatal(o, err)
 		}
 		r := newRunner(t, st, "b", job{
@@ -116,8 +116,8 @@ func TestStop(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		takes time.Duration
-		want  lease.Outcome
-	}{{"finished", 8 * time.Second, lease.Done}, {"cancelled", time.Minute, lease.Mine}} {
+		want  coord.LeaseOutcome
+	}{{"finished", 8 * time.Second, coord.LeaseDone}, {"cancelled", time.Minute, coord.LeaseMine}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				sleepUntil(t, "2026-11-20T12:00:00Z")
@@ -144,8 +144,8 @@ func TestStop(t *testing.T) {
 				}
 				<-ended
 				stopWork()
-				_, o, err := lease.Take(t.Context(), st, leaseKey("work"),
-					lease.Claim{Holder: "b", Tick: tick, TTL: time.Minute})
+				_, o, err := coord.TakeLease(t.Context(), st, leaseKey("work"),
+					coord.LeaseClaim{Holder: "b", Tick: tick, TTL: time.Minute})
 				if err != nil || o != c.want {
 					t.Errorf("the tick is %s for the next daemon, %v; want %s", o, err, c.want)
 				}

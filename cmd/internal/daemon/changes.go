@@ -6,12 +6,11 @@ import (
 	"log/slog"
 	"time"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/nesting"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
 )
 
 // pace is how often a recorder reports its progress, and how long others wait for a silent one. It follows
@@ -74,7 +73,7 @@ func (c recording) run(loop context.Context) {
 			}
 			return
 		}
-		if errors.Is(err, record.ErrInUse) {
+		if errors.Is(err, recorder.ErrInUse) {
 			wait = recordAgain // usually the recorder of the previous config
 		} else if time.Since(began) > recordAgainMax {
 			wait = recordAgain
@@ -87,7 +86,7 @@ func (c recording) run(loop context.Context) {
 }
 
 // lockSpool waits until the recorder of the previous config has released the spool directory. If that one is
-// stuck, record.New returns an error.
+// stuck, recorder.New returns an error.
 func (c recording) lockSpool(loop context.Context) (unlock func()) {
 	patience := time.After(recordStop + time.Second)
 	for {
@@ -105,7 +104,7 @@ func (c recording) lockSpool(loop context.Context) (unlock func()) {
 }
 
 func recordHint(err error) string {
-	if errors.Is(err, record.ErrInUse) {
+	if errors.Is(err, recorder.ErrInUse) {
 		return "another stewardd on this host uses the same state directory: " +
 			"give each its own (STATE_DIRECTORY)"
 	}
@@ -118,7 +117,7 @@ func (c recording) runOnce(loop context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := record.New(c.options(to))
+	r, err := recorder.New(c.options(to))
 	if err != nil {
 		return err
 	}
@@ -149,8 +148,8 @@ func (c recording) runOnce(loop context.Context) error {
 		}
 		isRefused = s.UploadProblem != ""
 		stray := c.stray.Swap(false)
-		if stray && s.State == record.Recording { // a recorder reads the history only at its start
-			stop(lineage.ErrStray)
+		if stray && s.State == recorder.Recording { // a recorder reads the history only at its start
+			stop(timeline.ErrStray)
 		}
 		if url := c.repositoryURL.Load(); url != nil && *url != to.Store().String() {
 			stop(errOtherRepository)
@@ -158,7 +157,7 @@ func (c recording) runOnce(loop context.Context) error {
 		last, read := c.changes.lastMark() // observe reads it too
 		pause := paceOf(c.cfg.Changes).markPause(time.Since(last.Time))
 		due := min(time.Since(marked), time.Since(read)) >= pause
-		if s.State != record.Recording && due {
+		if s.State != recorder.Recording && due {
 			marked = time.Now()
 			c.readMark(loop, to, last)
 		}
@@ -177,7 +176,7 @@ func (c recording) openEarly(loop context.Context) (*repo.Repo, error) {
 	ctx, cancel := context.WithTimeout(loop, signersLimit)
 	defer cancel()
 	to, err := repo.Open(ctx, st, c.name)
-	_, ofAnother := errors.AsType[*nesting.Error](err)
+	_, ofAnother := errors.AsType[*repo.NestedError](err)
 	if to == nil && !ofAnother {
 		to, err = repo.OpenLater(st, c.name)
 	}
@@ -199,19 +198,19 @@ func (c recording) beatPause() time.Duration {
 }
 
 // markBegun releases the first snapshot once the recorder knows whether it needs one.
-func (c recording) markBegun(s record.State) {
+func (c recording) markBegun(s recorder.State) {
 	select {
 	case <-c.begun:
 	default:
-		if s != record.Starting {
+		if s != recorder.Starting {
 			close(c.begun)
 		}
 	}
 }
 
-func (c recording) options(to *repo.Repo) record.Options {
+func (c recording) options(to *repo.Repo) recorder.Options {
 	ch, p := c.cfg.Changes, paceOf(c.cfg.Changes)
-	return record.Options{
+	return recorder.Options{
 		Repo: to, Cluster: c.etcd, Recipients: c.recipients, SpoolDir: c.changesDir,
 		SpoolMax: int64(ch.Spool), SnapshotDir: c.spool,
 		Flush: time.Duration(ch.Flush), SegmentSize: int64(ch.Segment), Host: c.host,
@@ -222,7 +221,7 @@ func (c recording) options(to *repo.Repo) record.Options {
 }
 
 // handleSignal must not block.
-func (c recording) handleSignal(s record.Signal) {
+func (c recording) handleSignal(s recorder.Signal) {
 	c.changes.countSignal(s)
 	if s.NeedFull {
 		c.state.demands.add(demand{kind: s.Kind, timeline: s.Timeline, revision: s.To, at: wallNow()})

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 )
 
 // The metrics of the change log.
@@ -38,16 +38,16 @@ var (
 )
 
 // recorderStates maps every state to its label.
-var recorderStates = map[record.State]string{
-	record.Starting: "starting", record.Standby: "standby", record.Recording: "recording",
-	record.Reconnecting: "reconnecting",
-	record.Full:         "full", record.Stopped: "stopped",
+var recorderStates = map[recorder.State]string{
+	recorder.Starting: "starting", recorder.Standby: "standby", recorder.Recording: "recording",
+	recorder.Reconnecting: "reconnecting",
+	recorder.SpoolFull:    "full", recorder.Stopped: "stopped",
 }
 
-// signalKinds are shown from the start, like record.GapReasons, so that the first one is an increase.
-var signalKinds = []record.SignalKind{
-	record.SignalFirst, record.SignalGap, record.SignalAuth, record.SignalSuspect, record.SignalUnproven,
-	record.SignalEnded, record.SignalDamaged,
+// signalKinds are shown from the start, like recorder.GapReasons, so that the first one is an increase.
+var signalKinds = []recorder.SignalKind{
+	recorder.SignalFirst, recorder.SignalGap, recorder.SignalAuth, recorder.SignalSuspect, recorder.SignalUnproven,
+	recorder.SignalEnded, recorder.SignalDamaged,
 }
 
 func (c *changesState) collect(to sink) {
@@ -76,7 +76,7 @@ func (c *changesState) collect(to sink) {
 	c.lag.collect(to)
 	gauge(to, mChSpool, s.WaitingBytes)
 	gauge(to, mChSpoolMax, c.spoolMax)
-	for _, why := range record.GapReasons {
+	for _, why := range recorder.GapReasons {
 		counter(to, mChGaps, c.gaps[why], string(why))
 	}
 	for _, kind := range signalKinds {

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/fail"
-	"etcd-steward/membership/health"
 )
 
 // changesState is the state of one cluster's change log. It survives reloads.
@@ -22,25 +22,25 @@ type changesState struct {
 	limit    time.Duration // of age, above which the daemon is not ready
 	spoolMax int64
 	since    time.Time // start of this daemon
-	live     func() record.Status
+	live     func() recorder.Status
 	prove    func()
 	proven   object.SnapshotID // the last one for which a proof was requested
-	last     record.Status     // of the last recorder that ended, with the counters of all
+	last     recorder.Status   // of the last recorder that ended, with the counters of all
 	problem  error             // why no recorder runs
-	gaps     map[record.GapReason]uint64
+	gaps     map[recorder.GapReason]uint64
 	lastGap  time.Time // seen by this daemon
-	demanded map[record.SignalKind]uint64
+	demanded map[recorder.SignalKind]uint64
 	lag      lagCount
 	uploaded time.Time       // when this daemon last stored a segment
-	mark     *marks.Recorded // as it was last read
+	mark     *coord.Recorded // as it was last read
 	markRead time.Time
 	broken   string // why the end of the log cannot be restored
 }
 
 func newChangesState() *changesState {
 	return &changesState{
-		since: time.Now(), gaps: map[record.GapReason]uint64{},
-		demanded: map[record.SignalKind]uint64{},
+		since: time.Now(), gaps: map[recorder.GapReason]uint64{},
+		demanded: map[recorder.SignalKind]uint64{},
 	}
 }
 
@@ -51,7 +51,7 @@ func (c *changesState) configure(limit time.Duration, spoolMax int64) {
 }
 
 // attach sets the running recorder.
-func (c *changesState) attach(live func() record.Status, prove func()) {
+func (c *changesState) attach(live func() recorder.Status, prove func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.live, c.prove = live, prove
@@ -66,7 +66,7 @@ func (c *changesState) detach() {
 }
 
 // addCounters returns s with the counters of past added.
-func addCounters(past, s record.Status) record.Status {
+func addCounters(past, s recorder.Status) recorder.Status {
 	s.Events += past.Events
 	s.Segments += past.Segments
 	s.Bytes += past.Bytes
@@ -78,18 +78,18 @@ func addCounters(past, s record.Status) record.Status {
 }
 
 // status returns the status of the current or last recorder, with the counters of all.
-func (c *changesState) status() record.Status {
+func (c *changesState) status() recorder.Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.statusLocked()
 }
 
-func (c *changesState) statusLocked() record.Status {
+func (c *changesState) statusLocked() recorder.Status {
 	if c.live != nil {
 		return addCounters(c.last, c.live())
 	}
 	s := c.last
-	s.State = cmp.Or(s.State, record.Starting)
+	s.State = cmp.Or(s.State, recorder.Starting)
 	return s
 }
 
@@ -102,7 +102,7 @@ func (c *changesState) setProblem(err error) (news bool) {
 	return news
 }
 
-func (c *changesState) countSignal(s record.Signal) {
+func (c *changesState) countSignal(s recorder.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.Reason != "" {
@@ -134,7 +134,7 @@ func (c *changesState) proveAfter(id object.SnapshotID) {
 	}
 }
 
-func (c *changesState) setMark(m marks.Recorded) {
+func (c *changesState) setMark(m coord.Recorded) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m.Time.IsZero() && c.mark != nil { // the first mark of a timeline says nothing about a lag
@@ -144,7 +144,7 @@ func (c *changesState) setMark(m marks.Recorded) {
 }
 
 // lastMark returns the mark, and when it was read; both are zero if there is none.
-func (c *changesState) lastMark() (m marks.Recorded, read time.Time) {
+func (c *changesState) lastMark() (m coord.Recorded, read time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mark != nil {
@@ -177,7 +177,7 @@ func findUnreached(catalog *repo.Catalog, t object.Timeline) string {
 		last = max(last, s.Last)
 	}
 	var to object.Revision
-	for _, w := range cover.Windows(cover.Snapshots(catalog), segs) {
+	for _, w := range changelog.Windows(changelog.SnapshotsOf(catalog), segs) {
 		if w.Timeline == t {
 			to = max(to, w.To)
 		}
@@ -190,7 +190,7 @@ func findUnreached(catalog *repo.Catalog, t object.Timeline) string {
 
 // recorded returns how far the change log is stored, and as of when, from the recorder or the newer mark. A
 // mark dated ahead by more than maxSkew is ignored: it must not hide that recording has stopped.
-func (c *changesState) recorded(s record.Status) (rev object.Revision, at time.Time) {
+func (c *changesState) recorded(s recorder.Status) (rev object.Revision, at time.Time) {
 	rev, at = s.Through, s.ThroughTime
 	if c.mark != nil && c.mark.Time.After(at) && !c.mark.Time.After(wallNow().Add(maxSkew)) {
 		rev, at = c.mark.Through, c.mark.Time
@@ -208,8 +208,8 @@ func (c *changesState) facts(pending []demand) *health.Recorder {
 		Started: c.since, State: describeStatus(s), Through: at, Revision: int64(rev), Limit: c.limit,
 		Unreached: c.broken,
 	}
-	switch works := c.live != nil && (s.State == record.Recording || s.State == record.Standby); {
-	case s.State == record.Full:
+	switch works := c.live != nil && (s.State == recorder.Recording || s.State == recorder.Standby); {
+	case s.State == recorder.SpoolFull:
 		r.Stopped = "spool full, recording paused until the store accepts uploads: " + s.UploadProblem
 	case c.problem == nil || works:
 	case fail.ExitCode(c.problem) == fail.Unsafe:
@@ -235,7 +235,7 @@ func (c *changesState) summary(now time.Time) string {
 	return fmt.Sprintf("changes recorded to revision %d, as of %s ago", rev, now.Sub(at).Round(time.Second))
 }
 
-func describeStatus(s record.Status) string {
+func describeStatus(s recorder.Status) string {
 	out := string(s.State)
 	for _, p := range []string{s.Problem, s.UploadProblem} {
 		if p != "" {

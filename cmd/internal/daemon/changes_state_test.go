@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -27,8 +27,8 @@ func TestNoProofAtStart(t *testing.T) {
 func TestFirstMarkOfTimelineIsNoLag(t *testing.T) {
 	c := newChangesState()
 	recorded := time.Now()
-	c.setMark(marks.Recorded{Through: 7, Time: recorded})
-	c.setMark(marks.Recorded{From: 5})
+	c.setMark(coord.Recorded{Through: 7, Time: recorded})
+	c.setMark(coord.Recorded{From: 5})
 	got := c.facts(nil).Through
 	if !got.Equal(recorded) {
 		t.Errorf("changes count as recorded until %v, want %v", got, recorded)

@@ -12,11 +12,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/wait"
 )
@@ -37,10 +37,10 @@ func recorderReasons(changes *changesState, now time.Time, pending []demand) []s
 // TestChangesNotReady checks each reason alone, and that an idle cluster is none.
 func TestChangesNotReady(t *testing.T) {
 	now := time.Now()
-	status := func(s record.Status) func(*changesState) {
-		return func(c *changesState) { c.attach(func() record.Status { return s }, nil) }
+	status := func(s recorder.Status) func(*changesState) {
+		return func(c *changesState) { c.attach(func() recorder.Status { return s }, nil) }
 	}
-	recording := record.Status{State: record.Recording, Through: 7, ThroughTime: now.Add(-5 * time.Second)}
+	recording := recorder.Status{State: recorder.Recording, Through: 7, ThroughTime: now.Add(-5 * time.Second)}
 	for _, c := range []struct {
 		name   string
 		change func(*changesState)
@@ -55,14 +55,14 @@ func TestChangesNotReady(t *testing.T) {
 		},
 		{
 			"idle for a day, and said so",
-			status(record.Status{
-				State: record.Recording, Through: 7,
+			status(recorder.Status{
+				State: recorder.Recording, Through: 7,
 				ThroughTime: now.Add(-time.Second),
 			}), nil, nil,
 		},
 		{
-			"dead", status(record.Status{
-				State: record.Reconnecting, Problem: "no voter", Through: 7,
+			"dead", status(recorder.Status{
+				State: recorder.Reconnecting, Problem: "no voter", Through: 7,
 				ThroughTime: now.Add(-3 * time.Minute),
 			}), nil,
 			[]string{
@@ -71,14 +71,14 @@ func TestChangesNotReady(t *testing.T) {
 			},
 		},
 		{"another daemon records", func(c *changesState) {
-			status(record.Status{State: record.Standby})(c)
+			status(recorder.Status{State: recorder.Standby})(c)
 			c.since = now.Add(-time.Hour)
-			c.setMark(marks.Recorded{Through: 9, Time: now.Add(-time.Minute)})
+			c.setMark(coord.Recorded{Through: 9, Time: now.Add(-time.Minute)})
 		}, nil, nil},
 		{
 			"another daemon does not", func(c *changesState) {
-				status(record.Status{State: record.Standby, Problem: "recorded by b"})(c)
-				c.setMark(marks.Recorded{Through: 9, Time: now.Add(-10 * time.Minute)})
+				status(recorder.Status{State: recorder.Standby, Problem: "recorded by b"})(c)
+				c.setMark(coord.Recorded{Through: 9, Time: now.Add(-10 * time.Minute)})
 			}, nil,
 			[]string{
 				"changes: changes after revision 9 not recorded for 10m0s (limit 2m0s): standby: " +
@@ -86,8 +86,8 @@ func TestChangesNotReady(t *testing.T) {
 			},
 		},
 		{
-			"full", status(record.Status{
-				State: record.Full, UploadProblem: "put: unreachable",
+			"full", status(recorder.Status{
+				State: recorder.SpoolFull, UploadProblem: "put: unreachable",
 				ThroughTime: now,
 			}), nil,
 			[]string{
@@ -106,17 +106,17 @@ func TestChangesNotReady(t *testing.T) {
 		}, nil, nil},
 		{
 			"a gap without its snapshot", status(recording),
-			[]demand{{kind: record.SignalGap, revision: 40}},
+			[]demand{{kind: recorder.SignalGap, revision: 40}},
 			[]string{"changes: a full snapshot at revision 40 or later is missing (gap)"},
 		},
-		{"rights changed", status(recording), []demand{{kind: record.SignalAuth}}, nil},
+		{"rights changed", status(recording), []demand{{kind: recorder.SignalAuth}}, nil},
 		{
 			"the store shows a gap", func(c *changesState) {
 				status(recording)(c)
-				c.setMark(marks.Recorded{Timeline: line, Time: now})
+				c.setMark(coord.Recorded{Timeline: line, Time: now})
 				c.setCatalog(&repo.Catalog{Segments: []object.Segment{{Timeline: line, First: 5, Last: 9}}})
 			},
-			[]demand{{kind: record.SignalGap, revision: 4}},
+			[]demand{{kind: recorder.SignalGap, revision: 4}},
 			[]string{"changes: changes are recorded up to revision 9, but can be restored only up to 0"},
 		},
 	} {
@@ -133,9 +133,9 @@ func TestChangesNotReady(t *testing.T) {
 func TestChangesCounters(t *testing.T) {
 	s := newChangesState()
 	for i := range 3 {
-		s.attach(func() record.Status {
-			return record.Status{
-				State: record.Recording, Events: 10, Segments: 2, Bytes: 100,
+		s.attach(func() recorder.Status {
+			return recorder.Status{
+				State: recorder.Recording, Events: 10, Segments: 2, Bytes: 100,
 				UploadFailures: 1, Reconnects: 1, Turns: 1, Healed: 1,
 			}
 		}, nil)
@@ -179,8 +179,8 @@ func TestDemandMet(t *testing.T) {
 	at := func(ago time.Duration, tl object.Timeline, rev object.Revision) repo.Entry {
 		return repo.Entry{Timeline: tl, Revision: rev, ID: object.NewSnapshotID(now.Add(-ago))}
 	}
-	gap := demand{kind: record.SignalGap, timeline: line, revision: 40, at: now}
-	auth := demand{kind: record.SignalAuth, timeline: line, at: now}
+	gap := demand{kind: recorder.SignalGap, timeline: line, revision: 40, at: now}
+	auth := demand{kind: recorder.SignalAuth, timeline: line, at: now}
 	other := object.Timeline{Cluster: line.Cluster + 1, Cut: 1}
 	for _, c := range []struct {
 		name string
@@ -193,7 +193,7 @@ func TestDemandMet(t *testing.T) {
 		{"earlier, and far enough", gap, at(time.Minute, line, 41), true},
 		{
 			"of the timeline before",
-			demand{kind: record.SignalGap, timeline: later, revision: 40, at: now},
+			demand{kind: recorder.SignalGap, timeline: later, revision: 40, at: now},
 			at(0, line, 41), false,
 		},
 		{"of the timeline that followed: none of this one can come", gap, at(0, later, 1), true},
@@ -224,7 +224,7 @@ func TestDemandMet(t *testing.T) {
 		t.Errorf("left: %+v, want the newer gap", all)
 	}
 	restored := demand{
-		kind: record.SignalFirst, timeline: object.Timeline{Cluster: 8, Cut: 1}, revision: 9,
+		kind: recorder.SignalFirst, timeline: object.Timeline{Cluster: 8, Cut: 1}, revision: 9,
 		at: now,
 	}
 	d.add(restored)
@@ -281,7 +281,7 @@ func TestDemandAtOnce(t *testing.T) {
 			d := newDemands()
 			runners = append(runners, g.runner(t, st, fmt.Sprint("master", i), d, 8*time.Second, well))
 			time.AfterFunc(10*time.Second+time.Duration(i)*time.Millisecond, func() {
-				d.add(demand{kind: record.SignalGap, timeline: line, revision: 5, at: wallNow()})
+				d.add(demand{kind: recorder.SignalGap, timeline: line, revision: 5, at: wallNow()})
 			})
 		}
 		runFor(5*time.Minute, runners...)
@@ -304,17 +304,17 @@ func TestDemandAgain(t *testing.T) {
 		sleepUntil(t, "2026-11-20T12:00:30Z")
 		g, d := &demandRig{}, newDemands()
 		r := g.runner(t, newStore(t), "a", d, time.Minute, well)
-		d.add(demand{kind: record.SignalGap, timeline: line, revision: 25, at: wallNow()})
+		d.add(demand{kind: recorder.SignalGap, timeline: line, revision: 25, at: wallNow()})
 		runFor(59*time.Minute, r)
 		if runs := g.h.all(); len(runs) != 3 || d.pending() {
 			t.Errorf("runs %v, left %v, want three until the revision is reached", runs, d.all())
 		}
 		more := newDemands()
 		r = g.runner(t, newStore(t), "a", more, time.Minute, func() error {
-			more.add(demand{kind: record.SignalAuth, timeline: line, revision: 1 << 40, at: wallNow()})
+			more.add(demand{kind: recorder.SignalAuth, timeline: line, revision: 1 << 40, at: wallNow()})
 			return nil
 		})
-		more.add(demand{kind: record.SignalAuth, timeline: line, revision: 1 << 40, at: wallNow()})
+		more.add(demand{kind: recorder.SignalAuth, timeline: line, revision: 1 << 40, at: wallNow()})
 		before := len(g.h.all())
 		runFor(10*time.Hour, r)
 		if n := len(g.h.all()) - before; n < 40 || n > 60 {
@@ -336,7 +336,7 @@ func TestDemandFails(t *testing.T) {
 			}
 			return nil
 		})
-		d.add(demand{kind: record.SignalFirst, timeline: line, revision: 5, at: wallNow()})
+		d.add(demand{kind: recorder.SignalFirst, timeline: line, revision: 5, at: wallNow()})
 		runFor(2*time.Hour, r)
 		runs := g.h.all()
 		if d.pending() || len(runs) < 8 || len(runs) > 40 {
@@ -368,7 +368,7 @@ func TestDemandWakes(t *testing.T) {
 		time.Sleep(6 * time.Hour)
 		back.Store(true)
 		before := len(g.h.all())
-		d.add(demand{kind: record.SignalFirst, timeline: line, revision: 5, at: wallNow()})
+		d.add(demand{kind: recorder.SignalFirst, timeline: line, revision: 5, at: wallNow()})
 		time.Sleep(time.Second)
 		if n := len(g.h.all()) - before; n != 1 {
 			t.Errorf("%d runs within a second of the demand", n)
@@ -384,7 +384,7 @@ func TestFutureMark(t *testing.T) {
 	c := newChangesState()
 	c.configure(time.Minute, 1)
 	c.since = time.Now().Add(-time.Hour)
-	c.setMark(marks.Recorded{
+	c.setMark(coord.Recorded{
 		Timeline: object.Timeline{Cluster: 1, Cut: 1}, Through: 9,
 		Time: time.Now().Add(6 * time.Hour),
 	})
@@ -394,7 +394,7 @@ func TestFutureMark(t *testing.T) {
 	if _, at := c.recorded(c.status()); at.After(time.Now()) {
 		t.Errorf("recorded as of %v", at)
 	}
-	c.setMark(marks.Recorded{
+	c.setMark(coord.Recorded{
 		Timeline: object.Timeline{Cluster: 1, Cut: 1}, Through: 9,
 		Time: time.Now().Add(time.Minute),
 	})

@@ -15,17 +15,17 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 )
 
@@ -35,7 +35,7 @@ type cluster struct {
 	cfg            *config.Cluster
 	storeCfg       store.Config
 	limits         config.Limits
-	disk           *disklimit.Limit // shared by the jobs and the standby
+	disk           *disk.WriteLimit // shared by the jobs and the standby
 	etcd           snapshot.Cluster
 	recipients     []age.Recipient
 	identities     []age.Identity
@@ -166,7 +166,7 @@ func (c *cluster) run(loop, work context.Context) {
 	c.state.keepStore(c.shown.config.Store)
 	c.state.keepPlace(checkup.PlaceOf(c.cfg))
 	c.state.standby.configure(c.cfg.StandbyDir())
-	c.disk = disklimit.New(int64(c.limits.Disk))
+	c.disk = disk.NewWriteLimit(int64(c.limits.Disk))
 	jobs := c.jobs()
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {
@@ -273,7 +273,7 @@ func (c *cluster) open(loop context.Context) error {
 		st = guardedStore{st, &c.state.etcdAnswered}
 	}
 	r, err := repo.Open(ctx, st, c.name)
-	if r != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
+	if r != nil && errors.Is(err, object.ErrDamaged) { // Admit decides without the identity
 		c.log.Warn("repository identity unreadable", "error", err, "hint", hintOf(err))
 	} else if err != nil {
 		return err

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/config"
 )
 
 // TestIdleConnections checks that new clients are served, and displace idle ones.

@@ -10,9 +10,8 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/backup/replica"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
@@ -35,7 +34,7 @@ type copying struct {
 	cfg     config.Copy
 	store   func() (store.Config, error) // reads the secrets
 	wake    chan struct{}                // makes observe compare the stores now
-	gauge   replica.Gauge
+	gauge   copies.Gauge
 }
 
 // copyState is the result of the last comparison.
@@ -106,7 +105,7 @@ func (cp *copying) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := replica.Outline(ctx, first)
+	c, err := copies.OutlineCatalog(ctx, first)
 	if err != nil || len(c.Backups()) == 0 {
 		return err
 	}
@@ -168,7 +167,7 @@ func (cp *copying) prune(ctx context.Context) error {
 	}
 	first, err := cp.openFirst(ctx)
 	if err == nil {
-		err = replica.CheckRelated(ctx, first, r)
+		err = copies.CheckRelated(ctx, first, r)
 	}
 	if err != nil {
 		return err

@@ -10,14 +10,14 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/meter"
-	"etcd-steward/internal/backup/replica"
+	"etcd-steward/integration/repotest"
 )
 
 // A copiedSite has two buckets in memory, and the part of three daemons that compares and fills them.
@@ -137,7 +137,7 @@ func TestCopyCatchesUp(t *testing.T) {
 				t.Fatalf("revisions %d to %d: %+v, want a lag since %v", from, to, lag, since)
 			}
 			s.check(d.fill(ctx))
-			exact := replica.Gauge{Exact: true}
+			exact := copies.Gauge{Exact: true}
 			if lag := forge.Must(exact.Measure(ctx, s.open(&s.first), s.open(&s.second))); lag.Waiting > 0 {
 				t.Fatalf("after the job: %+v", lag)
 			}

@@ -7,18 +7,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/meter"
-	"etcd-steward/internal/config"
+	"etcd-steward/integration/repotest"
 )
 
 // TestStoreCost counts the requests of the real S3 client, with 2,160 segments after the newest of 40
@@ -66,7 +66,7 @@ func TestStoreCost(t *testing.T) {
 			l := forge.Must(point.Locate(ctx, r, point.Point{}, point.Options{}))
 			segs := rebuild.FromRepo(r, l.Segments, nil)
 			o := rebuild.StreamOptions{Segments: segs, After: snapshot, Last: last}
-			if err := rebuild.Stream(ctx, o, func(*changes.Record) error { return nil }); err != nil {
+			if err := rebuild.Stream(ctx, o, func(*changelog.Record) error { return nil }); err != nil {
 				t.Error(err)
 			}
 		})

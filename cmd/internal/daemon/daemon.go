@@ -1,6 +1,3 @@
-// Package daemon runs the scheduled jobs of each cluster, records changes, and serves health pages and
-// metrics. Daemons on several masters share each tick through the store: one of them does the work. A missed
-// tick is caught up, and an invalid config never replaces a valid one.
 package daemon
 
 import (
@@ -16,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/version"
 )

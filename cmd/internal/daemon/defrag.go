@@ -8,14 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/backup/planstore"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
-	"etcd-steward/membership/act"
+	"etcd-steward/membership/change"
 	"etcd-steward/membership/maintain"
 )
 
@@ -45,7 +44,7 @@ type defragRun struct {
 func newDefragRun(c *cluster) *defragRun {
 	log := c.log.With("job", "defrag")
 	say := func(line string) { log.Debug("defragmentation", "step", line) }
-	site := &act.Site{Access: c.etcd.Access}
+	site := &change.Site{Access: c.etcd.Access}
 	return &defragRun{c: c, log: log, etcd: &maintain.Cluster{
 		Access: site.Access, Say: say,
 		MoveLeader: func(ctx context.Context, from uint64) error {
@@ -121,8 +120,8 @@ func (r *defragRun) planNext(ctx context.Context) (maintain.Defrag, error) {
 
 // checkAllHealthy is stricter than `steward defrag`, which an operator watches.
 func checkAllHealthy(v *probe.View, d maintain.Defrag) error {
-	gates := slices.Concat(maintain.GatesOfDefrag(v, d, nil), gate.Of(v).Alarms("NOSPACE"))
-	if _, err := gate.Pass(gates, "", nil); err != nil {
+	gates := slices.Concat(maintain.GatesOfDefrag(v, d, nil), membership.GateClusterOf(v).Alarms("NOSPACE"))
+	if _, err := membership.PassGates(gates, "", nil); err != nil {
 		return err
 	}
 	// A member that is still being defragmented can report its status.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )

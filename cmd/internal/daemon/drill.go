@@ -10,13 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"etcd-steward/cmd/internal/restore/drill"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/restore"
+	"etcd-steward/restore/drill"
 )
 
 // refuseDrills refuses a schedule of drills on a master, unless the configuration allows it.

@@ -1,6 +1,6 @@
 package daemon
 
-import "etcd-steward/backup/repo/marks"
+import "etcd-steward/backup/coord"
 
 // The metrics of drills, whichever machine ran them.
 var (
@@ -13,14 +13,14 @@ var (
 		"How long the last successful drill took until etcd answered.")
 )
 
-func collectDrills(to sink, drills []marks.Drill) {
+func collectDrills(to sink, drills []coord.Drill) {
 	if len(drills) == 0 {
 		return
 	}
-	_, failed := marks.StandingFailure(drills)
+	_, failed := coord.StandingDrillFailure(drills)
 	timestamp(to, mDrill, drills[0].At)
 	gauge(to, mDrillOK, truth(!failed))
-	if d, ok := marks.LastProven(drills); ok {
+	if d, ok := coord.LastProvenDrill(drills); ok {
 		timestamp(to, mDrillSuccess, d.At)
 		gauge(to, mDrillSeconds, d.Seconds)
 		gauge(to, mDrillRestore, d.RestoreSeconds)

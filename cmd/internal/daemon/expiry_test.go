@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestExpiryIsLogged surveys once a day, and checks on which days a certificate is logged.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/membership/health"
 )
 
 // backupFindings returns the judgement of the backups, their copies and the standby. Readiness, metrics,
@@ -22,7 +22,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	defer c.mu.Unlock()
 	in.Place = c.place
 	if c.health == nil { // otherwise, the survey judges the jobs
-		in.Jobs = status.Failing(nil, marks.Daemon{Host: c.held.host, Failing: failing}, now)
+		in.Jobs = status.Failing(nil, coord.Daemon{Host: c.held.host, Failing: failing}, now)
 	}
 	if c.seen || c.storeErr != nil {
 		b := c.held.backup

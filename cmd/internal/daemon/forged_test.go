@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -39,13 +38,13 @@ func TestForgedHidesNothing(t *testing.T) {
 	put := func(r *repo.Repo, ago time.Duration) object.SnapshotID {
 		data := make([]byte, 400)
 		sum := object.SHA256(sha256.Sum256(data))
-		m := &manifest.Manifest{
+		m := &object.Manifest{
 			ID: object.NewSnapshotID(time.Now().Add(-ago)), Cluster: "main", Timeline: line,
-			Source:   manifest.Source{MemberID: "8e9e05c52164694d"},
-			Database: manifest.Database{Revision: 5, Size: 512, SHA256: sum},
-			Object: manifest.Object{
+			Source:   object.Source{MemberID: "8e9e05c52164694d"},
+			Database: object.Database{Revision: 5, Size: 512, SHA256: sum},
+			Object: object.DataObject{
 				Size: 400, SHA256: sum, Recipients: []string{"age1x"},
-				BlockSize: 1 << 20, Blocks: []manifest.Block{{Size: 200, SHA256: sum}},
+				BlockSize: 1 << 20, Blocks: []object.Block{{Size: 200, SHA256: sum}},
 			},
 		}
 		m.Object.Key = object.DataKey(line, 5, m.ID, true)

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
-	"etcd-steward/membership/pki/check/collect"
+	"etcd-steward/membership/pki/check"
 )
 
 // watch surveys the cluster's members and judges their state until loop ends. It changes nothing.
@@ -72,7 +72,7 @@ func (c *cluster) ownCertificates() []health.Certificate {
 
 // failingJobs returns the failing jobs of the daemons on all masters.
 func (c *cluster) failingJobs(now time.Time) []health.FailingJob {
-	own := marks.Daemon{Host: c.host, Failing: status.FailingJobs(c.state.outcomes())}
+	own := coord.Daemon{Host: c.host, Failing: status.FailingJobs(c.state.outcomes())}
 	return status.Failing(c.state.otherDaemons(), own, now)
 }
 
@@ -135,7 +135,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
 	if w.machine != nil {
 		w.machine = host.Detect(w.machine.Root) // its settings may have changed since the last survey
-		in.Roles, in.Forced = collect.ForHealth(ctx, w.machine, v, in.Now), w.machine.Forced()
+		in.Roles, in.Forced = check.ForHealth(ctx, w.machine, v, in.Now), w.machine.Forced()
 		in.Owner = w.machine.Owner
 		in.Certificates = append(in.Certificates, health.OfRoles(in.Roles)...)
 	}

@@ -9,10 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
 )
 
 // The metrics of the members' health, as this daemon sees them.
@@ -96,7 +95,7 @@ func collectFindings(to sink, found []health.Finding, h *healthState) {
 	if h != nil && h.lastView() != nil {
 		found = slices.Concat(found, h.worstFirst())
 		for _, k := range health.Kinds {
-			if trait.Has(k, trait.Counted) {
+			if health.HasTrait(k, health.TraitCounted) {
 				n[which{k, health.Critical}] = 0
 			}
 		}

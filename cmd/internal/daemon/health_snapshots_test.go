@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // Large members that never compact give no hash that could end the finding.

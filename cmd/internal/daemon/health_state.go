@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // healthState holds the results of the surveys of a cluster's members.
@@ -90,7 +90,7 @@ func (h *healthState) recordSurvey(v *probe.View, found []health.Finding, certif
 		h.members = agreed.Members
 	}
 	for _, m := range agreed.Members {
-		h.names[incident.ID(m.ID)] = m.Name
+		h.names[recovery.ID(m.ID)] = m.Name
 	}
 	h.updateFindings(h.withHashes(v, found), v.At)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 // TestHealthNews checks that a finding is reported when it appears, becomes worse and is resolved, and never

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // statusPage serves each cluster's members and findings as text, and whether its backups are reliable. Its

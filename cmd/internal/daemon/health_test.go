@@ -15,11 +15,11 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // wellView returns a view of three healthy members, of which the first one leads.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/page"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/daemon/status"
 )
 
 // server serves the pages, the probes and the metrics. A reload can change its address.

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/pki"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/internal/certs"
 )
 
 // lastGood reads files again whenever their content is needed. While they are invalid, as between the
@@ -108,7 +108,7 @@ func isClientOf(chain []*x509.Certificate, authorities *x509.CertPool) bool {
 	if len(chain) == 0 {
 		return false
 	}
-	_, err := pki.Verify(chain, authorities, time.Now(), x509.ExtKeyUsageClientAuth)
+	_, err := certs.Verify(chain, authorities, time.Now(), x509.ExtKeyUsageClientAuth)
 	return err == nil
 }
 

@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/wait"
 )
 
@@ -68,8 +67,8 @@ func TestLongListing(t *testing.T) {
 		if err != nil || len(c.pulse.silent()) > 0 {
 			t.Fatalf("observe: %v; %q", err, c.pulse.silent())
 		}
-		if segs := catalog.Segments; fold.Count(segs...) != 5000 || len(segs) > 20 {
-			t.Errorf("%d segments in %d entries", fold.Count(segs...), len(segs))
+		if segs := catalog.Segments; repo.CountSegments(segs...) != 5000 || len(segs) > 20 {
+			t.Errorf("%d segments in %d entries", repo.CountSegments(segs...), len(segs))
 		}
 		if _, err := c.demandsMet(t.Context(), time.Now()); err != nil {
 			t.Errorf("check the demands: %v", err)

@@ -6,24 +6,22 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/wait"
 )
 
 // demandLost is the reason for a snapshot that takes the place of a deleted one.
-const demandLost record.SignalKind = "lost"
+const demandLost recorder.SignalKind = "lost"
 
 // recallRepository returns what this daemon last saw of its repository, in this run or an earlier one.
-func (c *cluster) recallRepository() memory.Memory {
+func (c *cluster) recallRepository() repo.Memory {
 	if m := c.state.lastHeld().memory; m.Store != "" || c.memoryFile == "" {
 		return m
 	}
-	m, err := memory.Load(c.memoryFile)
+	m, err := repo.LoadMemory(c.memoryFile)
 	if err != nil {
 		c.log.Warn("memory of the repository unreadable: earlier losses go unnoticed", "error", err)
 	}
@@ -31,7 +29,7 @@ func (c *cluster) recallRepository() memory.Memory {
 }
 
 // rememberRepository saves the memory, and demands a snapshot after a new loss.
-func (c *cluster) rememberRepository(before, now memory.Memory) {
+func (c *cluster) rememberRepository(before, now repo.Memory) {
 	if c.memoryFile == "" {
 		return
 	}
@@ -47,7 +45,7 @@ func (c *cluster) rememberRepository(before, now memory.Memory) {
 
 // newestIsGone asks the store for the newest known backup, with one request. Only a listing tells a loss from
 // a prune.
-func (c *cluster) newestIsGone(ctx context.Context, m memory.Memory) bool {
+func (c *cluster) newestIsGone(ctx context.Context, m repo.Memory) bool {
 	if m.Newest.ID == "" {
 		return false
 	}
@@ -67,7 +65,7 @@ func (c *cluster) lossInDoubt(ctx context.Context) bool {
 	case len(h.memory.Lost) > 0 && time.Since(h.backup.Read) > observeBroken:
 		return true
 	}
-	return ability.OfURL(h.backup.Store).Mounted && c.newestIsGone(ctx, h.memory)
+	return store.AbilitiesOfURL(h.backup.Store).Mounted && c.newestIsGone(ctx, h.memory)
 }
 
 // awaitLossNoted delays a snapshot until a loss is on record, for at most observeLimit. After the snapshot,
@@ -89,7 +87,7 @@ func (c *cluster) awaitLossNoted(ctx context.Context) {
 // already demanded. Call it before a listing, which then has the snapshot that met the last demand.
 func (c *cluster) recordedTimeline() object.Timeline {
 	if c.changes != nil {
-		if s := c.changes.status(); s.State == record.Recording && !c.state.demands.pending() {
+		if s := c.changes.status(); s.State == recorder.Recording && !c.state.demands.pending() {
 			return s.Timeline
 		}
 	}

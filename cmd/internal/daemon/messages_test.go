@@ -12,16 +12,16 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon/notify"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/page"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // A speaker is the daemon of m1. Its store has a fresh backup, and its machine has a unit for etcd.
@@ -166,7 +166,7 @@ func TestUnstoredChangesPage(t *testing.T) {
 	s.hold(func(b *health.Backup) { b.Newest = read.Add(-time.Minute) })
 	s.changes = newChangesState()
 	s.changes.configure(200*time.Second, 0)
-	s.changes.setMark(marks.Recorded{Time: read.Add(-50 * time.Second)})
+	s.changes.setMark(coord.Recorded{Time: read.Add(-50 * time.Second)})
 	s.changes.markRead = read
 	s.storeFailed(errors.New("403"))
 	s.expect("CRITICAL backup-old/ after 1h0m0s > steward health", "WARNING backup-store/ > steward backup list",
@@ -229,7 +229,7 @@ func TestRemovedMasterIsQuiet(t *testing.T) {
 	s := newSpeaker(t)
 	changes := s.keepChanges(true)
 	changes.configure(time.Hour, 1)
-	changes.setMark(marks.Recorded{Host: "m2", Time: time.Now()})
+	changes.setMark(coord.Recorded{Host: "m2", Time: time.Now()})
 	s.survey(0)
 	s.expect("CRITICAL no-answer/" + toRecover) // that mark is from before the silence
 	err := os.Remove(s.unit)
@@ -242,9 +242,9 @@ func TestRemovedMasterIsQuiet(t *testing.T) {
 	for i := range s.health.found {
 		s.health.found[i].at = time.Now().Add(-time.Hour)
 	}
-	changes.setMark(marks.Recorded{Host: "m2", Time: time.Now()})
+	changes.setMark(coord.Recorded{Host: "m2", Time: time.Now()})
 	s.expect("WARNING no-answer/m1 > on m1: steward doctor")
-	changes.setMark(marks.Recorded{Host: "m2", Time: time.Now().Add(-10 * time.Minute)})
+	changes.setMark(coord.Recorded{Host: "m2", Time: time.Now().Add(-10 * time.Minute)})
 	s.expect("CRITICAL no-answer/ after 5m0s" + toRecover) // the others have stopped too
 
 	s.health.members = s.health.members[:1]

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/version"
-	"etcd-steward/membership/health"
 )
 
 // descs are all metrics.

@@ -12,16 +12,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/copies"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/manual"
-	"etcd-steward/membership/health"
 )
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
@@ -65,15 +64,15 @@ func completeState(t *testing.T) *state {
 	c.keepRenewal("main", true)
 	c.channels.configure(&channels{pingErr: errors.New("invalid")}, "")
 	now := time.Now()
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID:       object.NewSnapshotID(now.Add(-time.Minute)),
-		Database: manifest.Database{Revision: 7, Keys: 3, Size: 100}, Object: manifest.Object{Size: 50},
+		Database: object.Database{Revision: 7, Keys: 3, Size: 100}, Object: object.DataObject{Size: 50},
 	}
-	v := &marks.Verification{ID: m.ID, Level: marks.LevelDeep, OK: true, At: now, RestoreSeconds: 2}
+	v := &coord.Verification{ID: m.ID, Level: coord.LevelDeep, OK: true, At: now, RestoreSeconds: 2}
 	c.storeFailed(&store.Error{Kind: store.Unavailable})
 	c.storeAnswered(holding{
 		backups: 1, objects: 2, bytes: 60, newest: m, verified: v, backup: heldSince(now).backup,
-		drills: []marks.Drill{{At: now, OK: true}},
+		drills: []coord.Drill{{At: now, OK: true}},
 	})
 	c.maxAge = time.Hour
 	c.standby.status = checkup.StandbyOf(standby.Status{Revision: 7, Updated: now, Proven: now})
@@ -84,14 +83,14 @@ func completeState(t *testing.T) *state {
 	j.succeed(time.Second)
 	j.setNext(now)
 	ch := c.keepChanges(true)
-	ch.attach(func() record.Status {
-		return record.Status{
-			State: record.Recording, Received: 8, Through: 7, ThroughTime: now, Proof: 5,
+	ch.attach(func() recorder.Status {
+		return recorder.Status{
+			State: recorder.Recording, Received: 8, Through: 7, ThroughTime: now, Proof: 5,
 			ProofTime: now,
 		}
 	}, func() {})
 	ch.countStored(object.Segment{}, 3*time.Second)
-	ch.setMark(marks.Recorded{Gaps: []marks.RecordedGap{{Time: now}}})
+	ch.setMark(coord.Recorded{Gaps: []coord.RecordedGap{{Time: now}}})
 	v1, found, certificates := fullView(t, now)
 	h := c.keepHealth(true)
 	h.recordSurvey(v1, found, certificates)

@@ -8,10 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/monitoring"
-	"etcd-steward/internal/page"
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
 )
 
 // Parts of PromQL.
@@ -76,8 +75,8 @@ func checkKinds(t *testing.T, alternatives string) {
 // TestAlertsFollowRows compares the kinds that the rules list with the rows of health.Kinds.
 func TestAlertsFollowRows(t *testing.T) {
 	listed := regexp.MustCompile(`kind[=!]~"([^"]*)"`)
-	traitOf := map[string]trait.Set{
-		"EtcdBackupWarning": trait.WarningAlerts, "EtcdCriticalFinding": trait.OwnAlert,
+	traitOf := map[string]health.Trait{
+		"EtcdBackupWarning": health.TraitWarningAlerts, "EtcdCriticalFinding": health.TraitOwnAlert,
 	}
 	for _, r := range monitoring.Rules(t) {
 		want, hasList := traitOf[r.Alert]
@@ -87,7 +86,7 @@ func TestAlertsFollowRows(t *testing.T) {
 		delete(traitOf, r.Alert)
 		names := regexp.MustCompile("^(?:" + listed.FindStringSubmatch(r.Expr)[1] + ")$")
 		for _, k := range health.Kinds {
-			if names.MatchString(string(k)) != trait.Has(k, want) {
+			if names.MatchString(string(k)) != health.HasTrait(k, want) {
 				t.Errorf("%s and the row of %s disagree", r.Alert, k)
 			}
 		}
@@ -113,7 +112,7 @@ func TestRunbooksLeadWithRecover(t *testing.T) {
 	}
 	want, shared := map[string]bool{}, runbook("EtcdCriticalFinding")
 	for _, k := range health.Kinds {
-		switch recoverable := trait.Has(k, trait.Recoverable); {
+		switch recoverable := health.HasTrait(k, health.TraitRecoverable); {
 		case alertOf[k] != "":
 			want[alertOf[k]] = recoverable
 		case recoverable != (strings.Contains(shared, "`"+string(k)+"`") && strings.Contains(shared, command)):
@@ -142,9 +141,9 @@ func TestRunbookLinks(t *testing.T) {
 	for _, kind := range health.Kinds {
 		for _, severity := range []health.Severity{health.Warning, health.Critical} {
 			alert := runbookOf(health.Finding{Kind: kind, Severity: severity})
-			hasAlert := severity == health.Critical || trait.Has(kind, trait.WarningAlerts)
+			hasAlert := severity == health.Critical || health.HasTrait(kind, health.TraitWarningAlerts)
 			isServed := strings.Contains(served.Body.String(), `id="`+strings.ToLower(alert)+`"`)
-			if (hasAlert || alert != "") && !isServed || trait.Has(kind, trait.OwnAlert) && ownRunbooks[kind] == "" {
+			if (hasAlert || alert != "") && !isServed || health.HasTrait(kind, health.TraitOwnAlert) && ownRunbooks[kind] == "" {
 				t.Errorf("%s, %v: the runbook is %q", kind, severity, alert)
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 // A tracker follows findings over time, so that each is logged when it appears and when it ends. Its owner's

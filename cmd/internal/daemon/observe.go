@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/host"
 )
 
@@ -100,7 +100,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	catalog := v.Catalog
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
-		c.readMark(ctx, v.Repo, marks.Recorded{})
+		c.readMark(ctx, v.Repo, coord.Recorded{})
 		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
 	}
 	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/"), Memory: &known}
@@ -108,7 +108,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	kept, err := keep.InForce(ctx, v.Repo.Documents(), began)
+	kept, err := retention.KeepsInForce(ctx, v.Repo.Documents(), began)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 
 // readMark reads how far the change log is, whichever daemon records it. While the last mark advances, it
 // looks for no other timeline.
-func (c *cluster) readMark(ctx context.Context, in *repo.Repo, last marks.Recorded) {
+func (c *cluster) readMark(ctx context.Context, in *repo.Repo, last coord.Recorded) {
 	ctx, cancel := context.WithTimeout(ctx, observeLimit)
 	defer cancel()
 	if !last.Time.IsZero() {

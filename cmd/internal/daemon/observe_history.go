@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/probe"
 )
 
@@ -18,7 +18,7 @@ func (c *cluster) compareLive(ctx context.Context, f *checkup.Facts) {
 	}
 	live, cause := f.CompareLive(ctx, c.members, c.health.lastView())
 	// Yield tells the other masters.
-	if err := f.History.Yield(ctx, live, cause, lineage.Grace); errors.Is(err, lineage.ErrStray) {
+	if err := f.History.Yield(ctx, live, cause, timeline.LiveGrace); errors.Is(err, timeline.ErrStray) {
 		f.Backup.Stray = c.host
 		c.stray.Store(true)
 	}
@@ -34,7 +34,7 @@ func (c *cluster) historyInDoubt() bool {
 	case !c.state.storeWorks():
 		return false
 	case len(h.backup.Breaks) > 0:
-		return age > lineage.Grace/3
+		return age > timeline.LiveGrace/3
 	case c.health != nil && c.health.replacedSince(h.backup.Read):
 		return true
 	case c.health == nil || age < observeBroken:

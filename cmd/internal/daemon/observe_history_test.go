@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 // TestNewClusterIDReadsStore: only the store shows that steward's own restore has changed the ID. Until it

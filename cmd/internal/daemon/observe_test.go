@@ -9,33 +9,32 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
 )
 
 // putBackup stores a complete backup of 400 bytes.
-func putBackup(t *testing.T, r *repo.Repo, rev object.Revision, at time.Time, from *manifest.MadeFrom) {
+func putBackup(t *testing.T, r *repo.Repo, rev object.Revision, at time.Time, from *object.MadeFrom) {
 	t.Helper()
 	data := bytes.Repeat([]byte{byte(rev)}, 400)
 	id := object.NewSnapshotID(at)
-	m := &manifest.Manifest{
+	m := &object.Manifest{
 		ID: id, Cluster: "main", Timeline: line, MadeFrom: from,
-		Database: manifest.Database{
+		Database: object.Database{
 			Revision: rev, Keys: 7, HashKV: 99, Size: 512,
 			SHA256: sha256.Sum256([]byte("db")),
 		},
-		Source: manifest.Source{
+		Source: object.Source{
 			EtcdVersion: "3.6.16", MemberID: "8e9e05c52164694d", Quorum: true, RaftTerm: 5,
 			RaftIndex: 1000, Host: "m1", Steward: "test",
 		},
-		Object: manifest.Object{
+		Object: object.DataObject{
 			Key: object.DataKey(line, rev, id, true), Size: 400, SHA256: sha256.Sum256(data),
 			Recipients: []string{"age1test"},
-			BlockSize:  1 << 20, Blocks: []manifest.Block{{Size: 200, SHA256: sha256.Sum256(data[:200])}},
+			BlockSize:  1 << 20, Blocks: []object.Block{{Size: 200, SHA256: sha256.Sum256(data[:200])}},
 		},
 	}
 	if err := r.PutData(t.Context(), m, store.Source{
@@ -70,7 +69,7 @@ func TestCompactedTakesNoTick(t *testing.T) {
 	tick := time.Now().Add(-time.Minute)
 	id := object.NewSnapshotID(tick.Add(-time.Hour))
 	putBackup(t, r, 10, tick.Add(-time.Hour), nil)
-	putBackup(t, r, 20, tick.Add(30*time.Second), &manifest.MadeFrom{
+	putBackup(t, r, 20, tick.Add(30*time.Second), &object.MadeFrom{
 		Snapshot: id, Revision: 10, First: 11,
 		Last: 20, Segments: 1, Made: time.Now().UTC(), Host: "m1", Steward: "test",
 	})
@@ -94,12 +93,12 @@ func TestAgeOfImportedFile(t *testing.T) {
 	catalog := forge.Must(r.Catalog(t.Context()))
 	m := forge.Must(r.Manifest(t.Context(), catalog.Backups()[0]))
 	written := time.Now().Add(-40 * 24 * time.Hour).Truncate(time.Second)
-	file := lineage.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: lineage.Proven}
-	if err := forge.Must(lineage.Read(t.Context(), r, catalog)).NoteImport(t.Context(), file); err != nil {
+	file := timeline.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: timeline.RankProven}
+	if err := forge.Must(timeline.ReadHistory(t.Context(), r, catalog)).NoteImport(t.Context(), file); err != nil {
 		t.Fatal(err)
 	}
 	s := newState()
-	history := forge.Must(lineage.Read(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
+	history := forge.Must(timeline.ReadHistory(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
 	s.cluster("main").storeAnswered(holding{newest: m, history: history})
 	var got []int64
 	for _, f := range forge.Must(s.registry().Gather()) {

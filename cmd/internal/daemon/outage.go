@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // storeOutage returns nil unless the store fails, and nothing is known to have reached it since it began to.

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/record"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/internal/page"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/recorder"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/version"
-	"etcd-steward/membership/health"
 	"etcd-steward/membership/pki/check"
 )
 
@@ -56,7 +56,7 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		out.Findings = append(out.Findings, h.pageFinding(since{Finding: f}))
 	}
 	if backups != nil {
-		var live record.Status
+		var live recorder.Status
 		if changes != nil {
 			live = changes.unbrokenSince(backups.Read, c.demands.all())
 		}
@@ -66,8 +66,8 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		b.OnEtcdDisk, b.AfterBreak = len(ofKind(found, health.StoreShared)) > 0,
 			len(ofKind(found, health.HistoryBreak)) > 0
 		b.Standby = c.standby.pageModel()
-		if d, failed := marks.StandingFailure(drills); failed {
-			b.FailedDrill = &drillChecks([]marks.Drill{d})[0]
+		if d, failed := coord.StandingDrillFailure(drills); failed {
+			b.FailedDrill = &drillChecks([]coord.Drill{d})[0]
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/page"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/page"
 )
 
 // archiveAgain is how often the dates of unchanged files are read. Their notes are large, and seldom change.
@@ -22,13 +22,13 @@ type archiveReader struct {
 
 // read returns the files of a catalog. After an error, the page keeps the files that were read last.
 func (a *archiveReader) read(ctx context.Context, r *repo.Repo, c *repo.Catalog) []page.File {
-	entries := lineage.ArchiveOf(c).Backups()
+	entries := timeline.ArchiveOf(c).Backups()
 	isSame := slices.EqualFunc(entries, a.entries, func(x, y repo.Entry) bool { return x.ID == y.ID })
 	if isSame && time.Since(a.at) < archiveAgain {
 		return a.files
 	}
-	archive, err := lineage.ReadArchive(ctx, r, c)
-	if err != nil || lineage.OrderFiles(ctx, r, archive.Files) != nil {
+	archive, err := timeline.ReadArchive(ctx, r, c)
+	if err != nil || timeline.OrderFiles(ctx, r, archive.Files) != nil {
 		return a.files
 	}
 	*a = archiveReader{entries: entries, at: time.Now()}

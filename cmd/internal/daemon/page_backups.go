@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/daemon/page"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/page"
 )
 
 // pageBackups is a repository as the page shows it.
@@ -44,8 +44,8 @@ func pageOf(f *checkup.Facts, c datedCatalog) *pageBackups {
 }
 
 // addKept adds the kept backups that the store has.
-func (b *pageBackups) addKept(kept []keep.Keep, c *repo.Catalog) {
-	c = lineage.WithArchive(c)
+func (b *pageBackups) addKept(kept []retention.Keep, c *repo.Catalog) {
+	c = timeline.WithArchive(c)
 	for _, k := range kept {
 		if e, _ := c.Find(k.ID); e.Complete() {
 			b.Kept = append(b.Kept, page.Kept{ID: string(k.ID), Note: k.Note, Until: k.Until})
@@ -54,7 +54,7 @@ func (b *pageBackups) addKept(kept []keep.Keep, c *repo.Catalog) {
 }
 
 // markImported gives imported files their own dates.
-func (b *pageBackups) markImported(imports []lineage.Import) {
+func (b *pageBackups) markImported(imports []timeline.Import) {
 	dates := map[string]time.Time{}
 	for _, file := range imports {
 		if file.IsSupplied() {
@@ -123,7 +123,7 @@ func (b *pageBackups) addWindow(w backup.MomentWindow, newest verify.Backup, all
 	}
 	current := b.Newest != nil && slices.Contains(w.Snapshots, newest.ID)
 	damaged := slices.ContainsFunc(w.Verified,
-		func(v marks.VerifiedRange) bool { return !v.OK && v.Last > newest.Revision })
+		func(v coord.VerifiedRange) bool { return !v.OK && v.Last > newest.Revision })
 	switch {
 	case current && damaged:
 		r.Last, r.Until = b.Newest.Revision, b.Newest.At
@@ -164,7 +164,7 @@ func gapRange(g backup.MomentGap, windows []backup.MomentWindow, now time.Time) 
 }
 
 // extendedBy returns the backups with the changes that this daemon's recorder has stored since the listing.
-func (b *pageBackups) extendedBy(s record.Status) page.Backups {
+func (b *pageBackups) extendedBy(s recorder.Status) page.Backups {
 	out := b.Backups
 	if b.growing == nil || s.Timeline != b.timeline || int64(s.Through) < b.Newest.Revision ||
 		!s.ThroughTime.After(b.Newest.At) {
@@ -181,32 +181,32 @@ func (b *pageBackups) extendedBy(s record.Status) page.Backups {
 
 // unbrokenSince returns the status of this daemon's recorder if it has seen no gap since t and lacks no
 // snapshot. It does not use the mark of another recorder, whose gaps this daemon does not see.
-func (c *changesState) unbrokenSince(t time.Time, pending []demand) record.Status {
+func (c *changesState) unbrokenSince(t time.Time, pending []demand) recorder.Status {
 	if slices.ContainsFunc(pending, func(d demand) bool { return d.revision > 0 }) {
-		return record.Status{}
+		return recorder.Status{}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.broken == "" && c.lastGap.Before(t) {
 		return c.statusLocked()
 	}
-	return record.Status{}
+	return recorder.Status{}
 }
 
-func verificationCheck(v *marks.Verification) page.Check {
+func verificationCheck(v *coord.Verification) page.Check {
 	c := page.Check{
 		At: v.At, Kind: "verification", Host: v.Host, OK: v.OK, Problem: v.Problem, Seconds: v.Seconds,
 	}
 	switch v.Level {
-	case marks.LevelBytes:
+	case coord.LevelBytes:
 		c.Kind = "verification of bytes"
-	case marks.LevelDeep: // its own RestoreSeconds leave out the download
+	case coord.LevelDeep: // its own RestoreSeconds leave out the download
 		c.Kind, c.RestoreSeconds = "deep verification", v.Seconds
 	}
 	return c
 }
 
-func drillChecks(drills []marks.Drill) (all []page.Check) {
+func drillChecks(drills []coord.Drill) (all []page.Check) {
 	for _, d := range drills {
 		all = append(all, page.Check{
 			At: d.At, Kind: "drill", Host: d.Host, OK: d.OK, Problem: d.Problem, Seconds: d.Seconds,

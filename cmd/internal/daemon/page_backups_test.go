@@ -7,13 +7,12 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/integration/repotest"
 )
 
 // TestPageImportedFile: only a file that a person has supplied is shown as imported, with its own date.
@@ -33,11 +32,11 @@ func TestPageImportedFile(t *testing.T) {
 		r := forge.Must(repo.Open(ctx, newStore(t), "main"))
 		repotest.TakeBackup(t, r, object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, 5, now.Add(-time.Hour))
 		m, data := repotest.NewManifest(object.Timeline{Cluster: c.cluster, Cut: 2}, 9, now)
-		m.Source = manifest.Source{MemberName: c.member}
-		history := func() *lineage.History {
-			return forge.Must(lineage.Read(ctx, r, forge.Must(r.Catalog(ctx))))
+		m.Source = object.Source{MemberName: c.member}
+		history := func() *timeline.History {
+			return forge.Must(timeline.ReadHistory(ctx, r, forge.Must(r.Catalog(ctx))))
 		}
-		file := lineage.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: lineage.SetAside}
+		file := timeline.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: timeline.RankSetAside}
 		if err := errors.Join(history().NoteImport(ctx, file), r.PutData(ctx, m, repotest.Source(data)),
 			r.PutManifest(ctx, m)); err != nil {
 			t.Fatal(err)

@@ -7,9 +7,9 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/health/fleet"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/page"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/wait"
 )
 
@@ -69,7 +69,7 @@ func (r *fleetReader) run(loop context.Context) {
 	}
 }
 
-func (r *fleetReader) readRows(loop context.Context) ([]fleet.Row, error) {
+func (r *fleetReader) readRows(loop context.Context) ([]checkup.FleetRow, error) {
 	ctx, cancel := context.WithTimeout(loop, fleetLimit)
 	defer cancel()
 	cfg, err := r.cfg.StoreConfig()
@@ -80,15 +80,15 @@ func (r *fleetReader) readRows(loop context.Context) ([]fleet.Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fleet.Read(ctx, fleet.Options{
+	return checkup.ReadFleet(ctx, checkup.FleetOptions{
 		Store: st, Trust: func() (*trust.Policy, error) { return r.cfg.TrustPolicy() },
 	})
 }
 
-func pageFleetRow(r fleet.Row) page.FleetRow {
-	levels := map[fleet.State]page.Level{
-		fleet.Critical: page.Critical, fleet.Unknown: page.Warning, fleet.Warning: page.Warning,
-		fleet.Unpinned: page.Info, fleet.OK: page.Good,
+func pageFleetRow(r checkup.FleetRow) page.FleetRow {
+	levels := map[checkup.FleetState]page.Level{
+		checkup.FleetCritical: page.Critical, checkup.FleetUnknown: page.Warning, checkup.FleetWarning: page.Warning,
+		checkup.FleetUnpinned: page.Info, checkup.FleetOK: page.Good,
 	}
 	out := page.FleetRow{
 		Name: r.Cluster, State: string(r.State), Level: levels[r.State], Recorded: r.Recorded, Bytes: r.Bytes,

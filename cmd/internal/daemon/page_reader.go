@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/page"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/page"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/wait"
 )

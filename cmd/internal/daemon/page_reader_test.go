@@ -6,10 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/daemon/page"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/backup/planstore"
-	"etcd-steward/internal/page"
 	"etcd-steward/internal/plan"
 )
 

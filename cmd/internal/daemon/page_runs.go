@@ -7,8 +7,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/page"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/page"
 )
 
 // noteRunLocked remembers how an attempt has ended. It must be called while running is still set.
@@ -51,7 +51,7 @@ func (c *clusterState) pageRuns() (all []page.Run) {
 }
 
 // snapshotRuns returns the runs that have made the listed snapshots.
-func snapshotRuns(l *backup.Listing, h *lineage.History) (all []page.Run) {
+func snapshotRuns(l *backup.Listing, h *timeline.History) (all []page.Run) {
 	for _, row := range l.Backups[:min(len(l.Backups), page.MaxRuns)] {
 		run := page.Run{
 			Job: "snapshot", Host: row.Signed.Host, Ended: row.ID.Time(), Outcome: page.RunSucceeded,

@@ -11,12 +11,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/page"
+	"etcd-steward/cmd/internal/daemon/page"
 )
 
 // TestPageRuns checks that the page learns how each attempt has ended, and that only the last ones are kept.
@@ -68,7 +68,7 @@ func TestPageRunsFromStore(t *testing.T) {
 		c := s.cluster("main")
 		stored := func(host string) object.SnapshotID {
 			row := verify.Backup{ID: object.NewSnapshotID(time.Now()), Signed: trust.Verdict{Host: host}}
-			runs := snapshotRuns(&backup.Listing{Backups: []verify.Backup{row}}, new(lineage.History))
+			runs := snapshotRuns(&backup.Listing{Backups: []verify.Backup{row}}, new(timeline.History))
 			c.held.page.taken = append(c.held.page.taken, runs...)
 			time.Sleep(time.Minute)
 			return row.ID
@@ -96,7 +96,7 @@ func TestPageSchedule(t *testing.T) {
 		t.Errorf("without a job: %+v", got)
 	}
 	c.job("snapshot").setNext(now.Add(time.Hour))
-	c.pause.update(marks.Pause{At: now, Until: now.Add(2 * time.Hour)}, now, now)
+	c.pause.update(coord.Pause{At: now, Until: now.Add(2 * time.Hour)}, now, now)
 	want := page.Schedule{Takes: true, Next: now.Add(time.Hour), PausedUntil: now.Add(2 * time.Hour)}
 	if diff := cmp.Diff(want, s.pageModel().Clusters[0].Schedule); diff != "" {
 		t.Error(diff)

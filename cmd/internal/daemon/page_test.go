@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/copies"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
 )
@@ -24,7 +24,7 @@ func TestPageRestorePoint(t *testing.T) {
 	type setting struct {
 		*backup.AnyMoment
 		changes *changesState
-		status  record.Status
+		status  recorder.Status
 		pending []demand
 	}
 	for name, test := range map[string]struct {
@@ -34,37 +34,37 @@ func TestPageRestorePoint(t *testing.T) {
 	}{
 		"recording":        {func(*setting) {}, 170, 0},
 		"standby":          {func(s *setting) { s.status.Through = 140 }, 150, 0},
-		"etcd is down":     {func(s *setting) { s.status.State = record.Reconnecting }, 170, 0},
+		"etcd is down":     {func(s *setting) { s.status.State = recorder.Reconnecting }, 170, 0},
 		"another timeline": {func(s *setting) { s.status.Timeline.Cut++ }, 150, 0},
 		"gap since":        {func(s *setting) { s.changes.lastGap = listed.Add(time.Second) }, 150, 0},
 		"broken":           {func(s *setting) { s.changes.broken = "a segment is missing" }, 150, 0},
 		"snapshot missing": {func(s *setting) { s.pending = []demand{{revision: 160}} }, 150, 0},
 		"open gap": {func(s *setting) {
 			s.Recorded = []backup.RecordedThrough{{Timeline: timeline, Through: 160}}
-			s.Gaps = []backup.MomentGap{{Gap: cover.Gap{Timeline: timeline, From: 151, To: 160}}}
+			s.Gaps = []backup.MomentGap{{Gap: changelog.Gap{Timeline: timeline, From: 151, To: 160}}}
 		}, 150, 1},
 		"damaged log": {func(s *setting) {
-			s.Windows[0].Verified = []marks.VerifiedRange{{First: 120, Last: 130}}
+			s.Windows[0].Verified = []coord.VerifiedRange{{First: 120, Last: 130}}
 		}, 100, 1},
 		"damage before the snapshot": {func(s *setting) {
-			s.Windows[0].Verified = []marks.VerifiedRange{{First: 90, Last: 100}}
+			s.Windows[0].Verified = []coord.VerifiedRange{{First: 90, Last: 100}}
 		}, 170, 0},
 	} {
 		s := &setting{
 			AnyMoment: &backup.AnyMoment{Windows: []backup.MomentWindow{{
-				Window: cover.Window{
+				Window: changelog.Window{
 					Timeline: timeline, From: 80, To: 150, Snapshots: []object.SnapshotID{id}, Segments: 3,
 				},
 				FromTime: id.Time(), Until: listed.Add(-time.Minute),
 			}}},
 			changes: newChangesState(),
-			status: record.Status{
-				State: record.Recording, Timeline: timeline, Through: 170,
+			status: recorder.Status{
+				State: recorder.Recording, Timeline: timeline, Through: 170,
 				ThroughTime: listed.Add(time.Minute),
 			},
 		}
 		test.change(s)
-		s.changes.attach(func() record.Status { return s.status }, nil)
+		s.changes.attach(func() recorder.Status { return s.status }, nil)
 		l := &backup.Listing{
 			AnyMoment: s.AnyMoment,
 			Backups:   []verify.Backup{{ID: id, Time: id.Time(), Timeline: timeline, Revision: 100}},

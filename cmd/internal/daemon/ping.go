@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/wait"
-	"etcd-steward/membership/health"
 )
 
 const (

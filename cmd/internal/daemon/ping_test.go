@@ -12,13 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/plan"
-	"etcd-steward/membership/health"
 )
 
 // pingFacts are what a daemon has found. Without a change, everything is in order.
@@ -28,7 +28,7 @@ type pingFacts struct {
 	members  []health.Finding
 	recorded time.Time
 	plan     *plan.Status
-	others   []marks.Daemon
+	others   []coord.Daemon
 	copy     copyState
 	revoked  bool
 }
@@ -48,7 +48,7 @@ var pingConditions = map[string]struct {
 	apply  func(f *pingFacts)
 }{
 	"paused": {harmless, func(f *pingFacts) {
-		f.pause.update(marks.Pause{At: time.Now(), Until: time.Now().Add(time.Hour)}, time.Now(), time.Now())
+		f.pause.update(coord.Pause{At: time.Now(), Until: time.Now().Add(time.Hour)}, time.Now(), time.Now())
 	}},
 	"planned": {harmless, func(f *pingFacts) {
 		if f.plan == nil {
@@ -87,8 +87,8 @@ var pingConditions = map[string]struct {
 
 func (f *pingFacts) failJob(name string) { f.job(name).fail("other", errors.New("it fails")) }
 
-func failingElsewhere(job string) marks.Daemon {
-	return marks.Daemon{Host: "m2", At: time.Now(), Failing: []marks.FailingJob{{Job: job}}}
+func failingElsewhere(job string) coord.Daemon {
+	return coord.Daemon{Host: "m2", At: time.Now(), Failing: []coord.FailingJob{{Job: job}}}
 }
 
 // revocable is a store whose keys can be revoked.
@@ -141,13 +141,13 @@ func (p *pinger) live(d time.Duration, conditions ...string) int64 {
 		for _, job := range []string{"defrag", "verify-bytes"} {
 			f.job(job).settled()
 		}
-		f.pause.update(marks.Pause{}, time.Now(), time.Now())
+		f.pause.update(coord.Pause{}, time.Now(), time.Now())
 		for _, name := range conditions {
 			pingConditions[name].apply(&f)
 		}
 		f.backup.MaxAge, f.backup.Recording, f.backup.Through = 2*time.Hour, true, f.recorded
 		if p.changes != nil {
-			p.changes.setMark(marks.Recorded{Host: "m2", Time: f.recorded})
+			p.changes.setMark(coord.Recorded{Host: "m2", Time: f.recorded})
 		}
 		p.revoked.Store(f.revoked)
 		f.storeAnswered(holding{backup: f.backup})

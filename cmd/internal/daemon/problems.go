@@ -5,9 +5,8 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/daemon/notify"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
 )
 
 // observation returns the problems that deserve a message. One that another explains counts as unknown, so
@@ -18,14 +17,14 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 	problems = slices.DeleteFunc(problems, func(p notify.Problem) bool {
 		kind := health.Kind(p.Kind)
 		return slices.Contains(members.explained, kind) ||
-			members.apart && !p.Warning && !trait.Has(kind, trait.PerHost)
+			members.apart && !p.Warning && !health.HasTrait(kind, health.TraitPerHost)
 	})
 	problems = c.applyIntent(problems, now)
 	return notify.Observation{At: now, Problems: problems, Unknown: func(name string) bool {
 		switch kind := health.Kind(name); {
 		case slices.Contains(members.explained, kind):
 			return true
-		case trait.Has(kind, trait.OfStandby):
+		case health.HasTrait(kind, health.TraitOfStandby):
 			return c.standby.current() == nil
 		case kind.OfBackups():
 			return !read
@@ -78,7 +77,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	for _, f := range found {
 		p := notify.Problem{
 			Kind: string(f.Kind), Text: f.Text, Next: h.oneCommand(f),
-			Warning: f.Severity < health.Critical && !trait.Has(f.Kind, trait.CriticalAlert),
+			Warning: f.Severity < health.Critical && !health.HasTrait(f.Kind, health.TraitCriticalAlert),
 		}
 		if f.Evidence != "" && len(f.Evidence) <= maxEvidence {
 			p.Text += ": " + f.Evidence
@@ -86,7 +85,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 		switch {
 		case f.Severity == health.Info, f.Kind == jobFailing: // jobs have messages of their own
 			continue
-		case trait.Has(f.Kind, trait.PerHost):
+		case health.HasTrait(f.Kind, health.TraitPerHost):
 			p.Subject = host
 		case !read && f.Kind != "backup-store" && f.Kind != "record-lag": // the cause, and what it costs
 			continue

@@ -7,11 +7,10 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/daemon/notify"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
 )
 
 const (
@@ -70,7 +69,7 @@ func (c *clusterState) memberProblems(host string, now time.Time) (m memberProbl
 			p.After = patience
 		case f.Member == f.MemberID && f.Member != "":
 			p.Subject = cmp.Or(h.names[f.MemberID], f.Member)
-		case f.Member == "" && trait.Has(f.Kind, trait.PerHost):
+		case f.Member == "" && health.HasTrait(f.Kind, health.TraitPerHost):
 			p.Subject = host
 		}
 		m.all, m.explained = append(m.all, p), slices.Concat(m.explained, symptoms[f.Kind])

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 // TestObservation checks which states are announced, and that nothing is resolved without a check.

@@ -8,11 +8,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 	"etcd-steward/internal/wait"
 )
 
@@ -72,7 +71,7 @@ func checkCaughtUp(v *probe.View, id uint64) error {
 		return errors.New("it does not answer")
 	case learner.Behind(leader) > 0:
 		return errors.New("it is catching up")
-	case sides.Of(v).IsSplit():
+	case probe.SidesOf(v).IsSplit():
 		return errors.New("the members do not have the same data")
 	}
 	return nil
@@ -81,7 +80,7 @@ func checkCaughtUp(v *probe.View, id uint64) error {
 // checkListed keeps a member from voting that the store does not know. A first member that has lost its disk
 // asks only those that it knows, and would found a second cluster beside it.
 func (c *cluster) checkListed(ctx context.Context, cluster, member uint64) error {
-	inv, err := inventory.OfBackups(ctx, c.repo.Repo)
+	inv, err := timeline.InventoryOfBackups(ctx, c.repo.Repo)
 	if err != nil {
 		return err
 	}

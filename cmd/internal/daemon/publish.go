@@ -7,11 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/internal/backup/settings"
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/pruning"
 )
 
 const (
@@ -27,7 +26,7 @@ const (
 // publisher stores a daemon's findings for `steward fleet`.
 type publisher struct {
 	*cluster
-	stored marks.DaemonFindings
+	stored coord.DaemonFindings
 	tried  time.Time
 	// policyAt is when the retention policy was last stored.
 	policyAt time.Time
@@ -54,13 +53,13 @@ func (p *publisher) publishSettings(ctx context.Context, now time.Time) error {
 	if p.maxAge == 0 {
 		return nil
 	}
-	own := settings.Master{
+	own := repo.MasterSettings{
 		Host: p.host, At: now.UTC(), Notifies: len(p.channels.targets) > 0, Pings: p.channels.ping != nil,
 	}
 	if p.cfg.CAKeysChosen() {
 		own.CAKeys = &p.cfg.Kit.CAKeys
 	}
-	return settings.Publish(ctx, p.repo.Repo, own)
+	return repo.PublishSettings(ctx, p.repo.Repo, own)
 }
 
 // publishIfDue stores the findings if they have changed, or are due to be repeated.
@@ -69,7 +68,7 @@ func (p *publisher) publishIfDue(loop context.Context, now time.Time) {
 		return
 	}
 	report, known := currentFindings(p.cluster, now)
-	sameProblem := func(a, b marks.Finding) bool { // texts have numbers that change with each survey
+	sameProblem := func(a, b coord.Finding) bool { // texts have numbers that change with each survey
 		return a.Severity == b.Severity && a.Kind == b.Kind && a.Member == b.Member
 	}
 	if !known || now.Sub(p.stored.At).Abs() < publishAgain &&
@@ -88,8 +87,8 @@ func (p *publisher) publishIfDue(loop context.Context, now time.Time) {
 }
 
 // currentFindings returns the report of this daemon; false while it lacks a recent survey.
-func currentFindings(c *cluster, now time.Time) (marks.DaemonFindings, bool) {
-	report := marks.DaemonFindings{
+func currentFindings(c *cluster, now time.Time) (coord.DaemonFindings, bool) {
+	report := coord.DaemonFindings{
 		Host: c.host, At: now, Surveys: c.health != nil, Records: c.changes != nil,
 		BackupMaxAge: int64(c.maxAge.Seconds()), VerifiedMaxAge: int64(c.verifiedMaxAge.Seconds()),
 	}
@@ -104,13 +103,13 @@ func currentFindings(c *cluster, now time.Time) (marks.DaemonFindings, bool) {
 		found = c.health.worstFirst()
 	}
 	for _, f := range c.state.backupFindings(now) {
-		if trait.Has(f.Kind, trait.Published) {
+		if health.HasTrait(f.Kind, health.TraitPublished) {
 			found = append(found, f)
 		}
 	}
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	for _, f := range found {
-		report.Findings = append(report.Findings, marks.Finding{
+		report.Findings = append(report.Findings, coord.Finding{
 			Severity: f.Severity.String(), Kind: string(f.Kind), Member: f.Member, Text: f.Text,
 		})
 	}

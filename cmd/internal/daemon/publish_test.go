@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestPublishFindings checks that findings are stored when they change and once an hour, and never without a

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"syscall"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 )
@@ -16,7 +16,7 @@ import (
 func reason(err error) string {
 	var st *store.Error
 	switch {
-	case errors.Is(err, lease.ErrLost):
+	case errors.Is(err, coord.ErrLeaseLost):
 		return "lease-lost"
 	case fail.ExitCode(err) == fail.Unsafe:
 		return "refused"

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 )
@@ -27,7 +27,7 @@ func TestReason(t *testing.T) {
 		{&etcdError{&os.PathError{Op: "write", Err: syscall.ENOSPC}}, "disk-full", ""},
 		{&etcdError{&os.PathError{Op: "open", Err: syscall.EACCES}}, "permission", ""},
 		{fmt.Errorf("work: %w", context.DeadlineExceeded), "timeout", ""},
-		{fmt.Errorf("%w: x", lease.ErrLost), "lease-lost", ""},
+		{fmt.Errorf("%w: x", coord.ErrLeaseLost), "lease-lost", ""},
 		{fail.New(fail.Wanting, errors.New("damage"), ""), "found-wanting", ""},
 	} {
 		if got := reason(c.err); got != c.reason {

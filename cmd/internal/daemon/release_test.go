@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/wait"
 )
@@ -54,7 +54,7 @@ func TestSlowRelease(t *testing.T) {
 				if took := time.Since(began); err != nil || took != c.takes {
 					t.Errorf("the attempt took %s (%v), want %s", took, err, c.takes)
 				}
-				left, err := lease.Peek(t.Context(), st, leaseKey("work"))
+				left, err := coord.PeekLease(t.Context(), st, leaseKey("work"))
 				if err != nil || left.Holder != c.holder {
 					t.Errorf("the holder is %q (%v), want %q", left.Holder, err, c.holder)
 				}

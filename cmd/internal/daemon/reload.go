@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/wait"
 )
 

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/gate"
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/membership"
 )
 
 // logEndLost reports whether damage or a gap lies after the newest backup. Then all that is recorded until
@@ -29,9 +29,9 @@ func (c *cluster) demandRepair(h holding) {
 	if d := h.backup.Damaged; len(d) > 0 && d[0].ID > h.backup.NewestID {
 		after = object.SnapshotID(d[0].ID).Time()
 	}
-	c.changes.countSignal(record.Signal{Kind: record.SignalDamaged, NeedFull: true})
+	c.changes.countSignal(recorder.Signal{Kind: recorder.SignalDamaged, NeedFull: true})
 	c.state.demands.add(demand{
-		kind: record.SignalDamaged, timeline: h.newest.Timeline, at: after.Add(time.Millisecond),
+		kind: recorder.SignalDamaged, timeline: h.newest.Timeline, at: after.Add(time.Millisecond),
 	})
 }
 
@@ -43,7 +43,7 @@ func (c *clusterState) awaitsSnapshot() bool {
 }
 
 // demandDisarmed is the reason for a snapshot without an alarm that has ended.
-const demandDisarmed record.SignalKind = "disarmed"
+const demandDisarmed recorder.SignalKind = "disarmed"
 
 // demandAfterAlarm demands a snapshot once the alarm CORRUPT of the newest one has ended. Until then, every
 // restored cluster would have that alarm, and refuse writes.
@@ -55,7 +55,7 @@ func (c *cluster) demandAfterAlarm() {
 	}
 	v := c.health.lastView()
 	taken := m.ID.Time()
-	if v != nil && v.At.After(taken) && v.Agreed().Quorum && len(gate.Of(v).Alarms("CORRUPT")) == 0 {
+	if v != nil && v.At.After(taken) && v.Agreed().Quorum && len(membership.GateClusterOf(v).Alarms("CORRUPT")) == 0 {
 		c.state.demands.add(demand{
 			kind: demandDisarmed, timeline: m.Timeline, at: taken.Add(time.Millisecond),
 		})

@@ -1,9 +1,6 @@
 package daemon
 
-import (
-	"etcd-steward/internal/trait"
-	"etcd-steward/membership/health"
-)
+import "etcd-steward/cmd/internal/health"
 
 // ownRunbooks has the alert of each kind of finding that does not share one with all others of its severity.
 var ownRunbooks = map[health.Kind]string{
@@ -51,7 +48,7 @@ func runbookOf(f health.Finding) string {
 		return alert
 	case f.Severity == health.Critical:
 		return "EtcdCriticalFinding"
-	case trait.Has(f.Kind, trait.WarningAlerts):
+	case health.HasTrait(f.Kind, health.TraitWarningAlerts):
 		return "EtcdBackupWarning"
 	}
 	return ""

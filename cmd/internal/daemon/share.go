@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/daemon/status"
 )
 
 // shareAgain is how often a daemon repeats that its jobs fail, so that others can recognise a stale document.
@@ -24,10 +24,10 @@ func (c *cluster) shareJobs(loop context.Context, in *repo.Repo) {
 	}
 	c.state.setDaemons(all)
 	now := time.Now()
-	mine := marks.Daemon{
+	mine := coord.Daemon{
 		Host: c.host, At: now.UTC().Truncate(time.Second), Failing: status.FailingJobs(c.state.outcomes()),
 	}
-	i := slices.IndexFunc(all, func(d marks.Daemon) bool { return d.Host == c.host })
+	i := slices.IndexFunc(all, func(d coord.Daemon) bool { return d.Host == c.host })
 	switch {
 	case i < 0 && len(mine.Failing) == 0:
 		return
@@ -40,17 +40,17 @@ func (c *cluster) shareJobs(loop context.Context, in *repo.Repo) {
 	}
 }
 
-func sameFailure(a, b marks.FailingJob) bool {
+func sameFailure(a, b coord.FailingJob) bool {
 	return a.Job == b.Job && a.Reason == b.Reason && a.Since.Equal(b.Since)
 }
 
-func (c *clusterState) setDaemons(all []marks.Daemon) {
+func (c *clusterState) setDaemons(all []coord.Daemon) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.daemons = all
 }
 
-func (c *clusterState) otherDaemons() []marks.Daemon {
+func (c *clusterState) otherDaemons() []coord.Daemon {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.daemons

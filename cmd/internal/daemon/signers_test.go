@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -44,7 +44,7 @@ func TestListOfSigners(t *testing.T) {
 		})
 	}
 	line := object.Timeline{Cluster: 1, Cut: 1}
-	mark := marks.Recorded{Timeline: line, Highest: 5, Through: 5, Time: time.Now(), Host: "m9"}
+	mark := coord.Recorded{Timeline: line, Highest: 5, Through: 5, Time: time.Now(), Host: "m9"}
 	if err := as(stranger).Marks().PutRecorded(t.Context(), mark); err != nil {
 		t.Fatal(err)
 	}

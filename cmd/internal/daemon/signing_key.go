@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 )
 
 // missingKeyFile returns where a signing key is going to be made; "" if there is one.

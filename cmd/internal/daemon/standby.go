@@ -11,15 +11,15 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/standby"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/page"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/wait"
-	"etcd-steward/membership/health"
 )
 
 // The metrics of this machine's standby.
@@ -84,7 +84,7 @@ func keepStandby(loop context.Context, c *cluster) {
 			continue
 		}
 		began, used := time.Now(), cpuTime()
-		ctx, cancel := context.WithTimeout(disklimit.With(loop, c.disk), verifyLimit)
+		ctx, cancel := context.WithTimeout(disk.WithWriteLimit(loop, c.disk), verifyLimit)
 		status, err := standby.Update(ctx, o)
 		cancel()
 		if loop.Err() != nil {

@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/standby"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 )
 
 // TestStandbyRest checks the share of a core, and its bound.

@@ -9,16 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/page"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/page"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health"
 )
 
 // state is the source of the health pages, the metrics and systemd's status line.
@@ -58,7 +57,7 @@ type clusterState struct {
 	channels     channelState
 	shown        *pageState
 	health       *healthState         // nil if this daemon does not survey the members
-	daemons      []marks.Daemon       // of all masters, from the store
+	daemons      []coord.Daemon       // of all masters, from the store
 	healing      *healingReport       // nil unless the member heals itself
 	renewal      func() status.Job    // nil unless certificates are renewed automatically
 	copies       map[string]copyState // by name
@@ -69,14 +68,14 @@ type holding struct {
 	backups, unfinished int
 	objects             int
 	bytes               int64
-	newest              *manifest.Manifest // nil if there is none
-	verified            *marks.Verification
+	newest              *object.Manifest // nil if there is none
+	verified            *coord.Verification
 	backup              health.Backup
 	host                string // that has read it
-	history             *lineage.History
-	memory              memory.Memory
+	history             *timeline.History
+	memory              repo.Memory
 	page                *pageBackups
-	drills              []marks.Drill // newest first
+	drills              []coord.Drill // newest first
 }
 
 // newestTime returns when the newest backup was started. An imported file is as old as its date says.

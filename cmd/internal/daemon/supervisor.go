@@ -11,7 +11,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 )
 
 // Limits of a stop. TimeoutStopSec= in stewardd.service is longer than their sum.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
 )
 
 // wildcardListener has the address of a listener on all interfaces, which a test must not open.

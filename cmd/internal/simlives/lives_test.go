@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/lives"
 	"etcd-steward/integration/sim"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestMain saves CPU time: a life has one busy goroutine at a time, and little live memory.

@@ -1,7 +1,7 @@
 // Package memstore is the simulation's store: a bucket in memory, whose faults come from a seed.
 //
-// It fails as the S3 store does behind a faults.Transport. Each attempt of a request can have one of
-// faults.All, and the caller sees an error once the attempts are used up. Only the simulation may use it;
+// It fails as the S3 store does behind a storetest.Transport. Each attempt of a request can have one of
+// storetest.AllFaults, and the caller sees an error once the attempts are used up. Only the simulation may use it;
 // other tests use real stores.
 package memstore
 
@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/storetest"
 )
 
 // Options are the properties of a bucket that never change.
@@ -39,7 +39,7 @@ type Options struct {
 // Trouble is what goes wrong with a bucket. The zero value is a healthy one.
 type Trouble struct {
 	// Chance of each fault per attempt, 0 to 1.
-	Chance map[faults.Fault]float64
+	Chance map[storetest.Fault]float64
 	// ListLag is how long a new object is missing from listings.
 	ListLag time.Duration
 	// Full refuses every Put.
@@ -53,7 +53,7 @@ type Bucket struct {
 	mu      sync.Mutex
 	random  *rand.Rand
 	trouble Trouble
-	counts  map[faults.Fault]int
+	counts  map[storetest.Fault]int
 	objects map[string]*object
 }
 
@@ -66,7 +66,7 @@ type object struct {
 // New returns an empty, healthy bucket.
 func New(o Options) *Bucket {
 	return &Bucket{
-		o: o, random: rand.New(rand.NewPCG(o.Seed, 0)), counts: map[faults.Fault]int{},
+		o: o, random: rand.New(rand.NewPCG(o.Seed, 0)), counts: map[storetest.Fault]int{},
 		objects: map[string]*object{},
 	}
 }
@@ -79,7 +79,7 @@ func (b *Bucket) SetTrouble(t Trouble) {
 }
 
 // Counts returns how often each fault was injected.
-func (b *Bucket) Counts() map[faults.Fault]int {
+func (b *Bucket) Counts() map[storetest.Fault]int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.counts)
@@ -112,13 +112,13 @@ func (b *Bucket) Swap(other *Bucket) {
 }
 
 // drawFault returns the fault of an attempt, if any, and a number below 1 for the fault's own use.
-func (b *Bucket) drawFault(r request) (faults.Fault, float64) {
+func (b *Bucket) drawFault(r request) (storetest.Fault, float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.trouble.Chance) == 0 {
 		return "", 0
 	}
-	for _, f := range faults.All() {
+	for _, f := range storetest.AllFaults() {
 		if b.random.Float64() < b.trouble.Chance[f] && r.canHave(f) {
 			b.counts[f]++
 			return f, b.random.Float64()

@@ -9,7 +9,7 @@ import (
 	"iter"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/storetest"
 )
 
 type client struct {
@@ -65,7 +65,7 @@ func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.
 		return ""
 	})
 	if cut, ok := errors.AsType[cutError](err); ok && len(data) > 0 {
-		return faults.Cut(&body{bytes.NewReader(data)}, int64(cut.share*float64(len(data))),
+		return storetest.CutAfter(&body{bytes.NewReader(data)}, int64(cut.share*float64(len(data))),
 			r.fail(store.Unreachable, io.ErrUnexpectedEOF)), nil
 	}
 	if err != nil {

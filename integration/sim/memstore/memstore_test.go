@@ -10,14 +10,13 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
-	"etcd-steward/backup/store/storetest"
+	"etcd-steward/integration/storetest"
 )
 
 // TestConformance runs the suite with every fault, and with enough attempts to hide them.
 func TestConformance(t *testing.T) {
-	chance, seen := map[faults.Fault]float64{}, map[faults.Fault]int{}
-	for _, f := range faults.All() {
+	chance, seen := map[storetest.Fault]float64{}, map[storetest.Fault]int{}
+	for _, f := range storetest.AllFaults() {
 		chance[f] = 0.05
 	}
 	var seed uint64
@@ -32,7 +31,7 @@ func TestConformance(t *testing.T) {
 		})
 		return b.Client(nil)
 	}, storetest.Options{Lossy: true})
-	for _, f := range faults.All() {
+	for _, f := range storetest.AllFaults() {
 		if seen[f] == 0 {
 			t.Errorf("fault %q was never injected", f)
 		}
@@ -47,9 +46,9 @@ func putText(t *testing.T, s store.Store, text string, opts store.PutOptions) er
 
 // TestEveryFaultShows also fails for a new fault of package faults that the bucket lacks.
 func TestEveryFaultShows(t *testing.T) {
-	for _, f := range faults.All() {
+	for _, f := range storetest.AllFaults() {
 		b := New(Options{})
-		b.SetTrouble(Trouble{Chance: map[faults.Fault]float64{f: 1}})
+		b.SetTrouble(Trouble{Chance: map[storetest.Fault]float64{f: 1}})
 		var waited time.Duration
 		s := b.Client(func(_ context.Context, _ string, delay time.Duration) error {
 			waited += delay
@@ -59,11 +58,11 @@ func TestEveryFaultShows(t *testing.T) {
 		_, missing := b.Direct().Head(t.Context(), "a")
 		ok := err != nil && missing != nil
 		switch f {
-		case faults.LostAnswer, faults.LateError500:
+		case storetest.LostAnswer, storetest.LateError500:
 			ok = err != nil && missing == nil
-		case faults.Slow:
+		case storetest.Slow:
 			ok = err == nil && waited > 0
-		case faults.CutBody:
+		case storetest.CutBody:
 			body, _ := s.Get(t.Context(), "a", 0, -1)
 			_, err = io.ReadAll(body)
 			ok = errors.Is(err, io.ErrUnexpectedEOF)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/store/faults"
+	"etcd-steward/integration/storetest"
 )
 
 // A Link carries one message between a client and the bucket, and takes at least the delay. After an error
@@ -21,19 +21,19 @@ const (
 )
 
 // failures has the error of each fault that fails an attempt, and whether the request is executed before.
-var failures = map[faults.Fault]struct {
+var failures = map[storetest.Fault]struct {
 	kind     store.Kind
 	executed bool
 }{
-	faults.LostAnswer:   {store.Unreachable, true},
-	faults.LateError500: {store.Unavailable, true},
-	faults.CutBody:      {store.Unreachable, true},
-	faults.Refused:      {store.Unreachable, false},
-	faults.Reset:        {store.Unreachable, false},
-	faults.Error500:     {store.Unavailable, false},
-	faults.Error503:     {store.Unavailable, false},
-	faults.Conflict:     {store.Unavailable, false},
-	faults.ClockSkew:    {store.ClockSkew, false},
+	storetest.LostAnswer:   {store.Unreachable, true},
+	storetest.LateError500: {store.Unavailable, true},
+	storetest.CutBody:      {store.Unreachable, true},
+	storetest.Refused:      {store.Unreachable, false},
+	storetest.Reset:        {store.Unreachable, false},
+	storetest.Error500:     {store.Unavailable, false},
+	storetest.Error503:     {store.Unavailable, false},
+	storetest.Conflict:     {store.Unavailable, false},
+	storetest.ClockSkew:    {store.ClockSkew, false},
 }
 
 type request struct {
@@ -41,11 +41,11 @@ type request struct {
 	conditional bool
 }
 
-func (r request) canHave(f faults.Fault) bool {
+func (r request) canHave(f storetest.Fault) bool {
 	switch f {
-	case faults.Conflict:
+	case storetest.Conflict:
 		return r.conditional
-	case faults.CutBody:
+	case storetest.CutBody:
 		return r.op == "get" || r.op == "list"
 	}
 	return true
@@ -69,7 +69,7 @@ func validKey(key string) bool {
 // cutError is the error of a request whose last answer ended after a share of its body.
 type cutError struct{ share float64 }
 
-func (cutError) Error() string { return string(faults.CutBody) }
+func (cutError) Error() string { return string(storetest.CutBody) }
 
 // send makes the attempts of a request. execute returns the bucket's refusal, if any.
 func (c *client) send(ctx context.Context, r request, execute func() store.Kind) error {
@@ -92,13 +92,13 @@ func (c *client) attempt(ctx context.Context, r request, pause time.Duration, ex
 	if err := c.carry(ctx, r, "", pause); err != nil {
 		return false, err
 	}
-	var fault faults.Fault
+	var fault storetest.Fault
 	var random float64
 	if !c.direct {
 		fault, random = c.bucket.drawFault(r)
 	}
 	var late time.Duration
-	if fault == faults.Slow { // the request or the answer
+	if fault == storetest.Slow { // the request or the answer
 		if late = time.Duration(random * float64(slowMax)); late%2 == 0 {
 			if err := c.carry(ctx, r, " (slow)", late); err != nil {
 				return false, err
@@ -117,7 +117,7 @@ func (c *client) attempt(ctx context.Context, r request, pause time.Duration, ex
 		}
 	}
 	switch {
-	case fault == faults.CutBody && refusal == "":
+	case fault == storetest.CutBody && refusal == "":
 		return true, r.fail(failure.kind, cutError{random})
 	case failed:
 		return true, r.fail(failure.kind, errors.New(string(fault)))

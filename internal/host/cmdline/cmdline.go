@@ -1,6 +1,3 @@
-// Package cmdline finds out which programs a command line runs in the end, with which arguments and
-// variables: by themselves, by another program, by a shell or a script, or in a container. It reads files and
-// runs nothing.
 package cmdline
 
 import (
@@ -11,13 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/conf"
 )
 
 // Launch is a command line with its environment.
 type Launch struct {
-	etcdconf.Given
+	conf.Given
 	depth int
 }
 
@@ -41,7 +37,7 @@ type Process struct {
 	// Launch has the arguments without the program.
 	Launch Launch
 	// Before are the command lines that run before it.
-	Before [][]etcdconf.Argument
+	Before [][]conf.Argument
 	// Files are the files that were read to find out all this, the weakest first.
 	Files []string
 	// Written are the files that every start writes.
@@ -75,7 +71,7 @@ func (p *Process) AddFiles(files ...string) {
 
 // Resolver follows command lines.
 type Resolver struct {
-	tree.Tree
+	conf.Tree
 	// Report is called for each file that cannot be read.
 	Report func(file string, err error)
 }
@@ -150,7 +146,7 @@ func (r Resolver) Follow(p Process, l Launch) ([]Process, error) {
 	if s.isShell {
 		p.addSeen(r.Tree, s.file)
 		first.Text = s.file
-		return r.followScript(p, l, s.text, s.file, append([]etcdconf.Argument{first}, rest...))
+		return r.followScript(p, l, s.text, s.file, append([]conf.Argument{first}, rest...))
 	}
 	if err := r.checkForeign(&p, l, program, s); err != nil {
 		return nil, err
@@ -177,9 +173,9 @@ var errUnknownProgram = errors.New("unknown program")
 // readers are programs that take etcd's command line for a text.
 var readers = []string{"pgrep", "pkill", "grep", "egrep", "ps", "logger", "systemctl", "sed", "awk"}
 
-func checkUnknown(program string, args []etcdconf.Argument) error {
+func checkUnknown(program string, args []conf.Argument) error {
 	if slices.Contains(readers, path.Base(program)) ||
-		!HasEtcdFlags(Launch{Given: etcdconf.Given{Args: args}}.text()) {
+		!HasEtcdFlags(Launch{Given: conf.Given{Args: args}}.text()) {
 		return nil
 	}
 	return &EtcdError{fmt.Errorf("%w %s", errUnknownProgram, program)}

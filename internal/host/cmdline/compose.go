@@ -8,9 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/unit"
-	"etcd-steward/internal/host/yamledit"
+	"etcd-steward/internal/host/conf"
 )
 
 // followClient follows a call of docker, podman or nerdctl.
@@ -77,7 +75,7 @@ func (r Resolver) followCompose(p Process, l Launch, program string) ([]Process,
 	var all []Process
 	for _, name := range slices.Sorted(maps.Keys(project.services)) {
 		if len(services) > 0 && !slices.ContainsFunc(services,
-			func(a etcdconf.Argument) bool { return a.Text == name }) {
+			func(a conf.Argument) bool { return a.Text == name }) {
 			continue
 		}
 		run, err := project.containerRun(name)
@@ -107,10 +105,10 @@ func (r Resolver) followCompose(p Process, l Launch, program string) ([]Process,
 }
 
 // composeWords returns a command: a list, or a text with a shell's quotes.
-func composeWords(n *yaml.Node, file string) ([]etcdconf.Argument, error) {
+func composeWords(n *yaml.Node, file string) ([]conf.Argument, error) {
 	list := composeList(n, "")
 	if n.Kind != yaml.SequenceNode {
-		words, err := unit.Words(n.Value)
+		words, err := conf.UnitWords(n.Value)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +117,7 @@ func composeWords(n *yaml.Node, file string) ([]etcdconf.Argument, error) {
 			list = append(list, w.Text)
 		}
 	}
-	return etcdconf.FromScript(file, list), nil
+	return conf.FromScript(file, list), nil
 }
 
 // composeList returns a list, a mapping as NAME=VALUE, or one text.
@@ -130,7 +128,7 @@ func composeList(n *yaml.Node, between string) []string {
 		return []string{n.Value}
 	case yaml.SequenceNode:
 		for _, c := range n.Content {
-			if path := yamledit.Field(c, "path"); path != nil {
+			if path := conf.YAMLField(c, "path"); path != nil {
 				c = path
 			}
 			all = append(all, c.Value)

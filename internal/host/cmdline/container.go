@@ -8,10 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/shell"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/cmdline/shell"
+	"etcd-steward/internal/host/conf"
 )
 
 // runtimes are the programs that start containers from the same options.
@@ -24,12 +22,12 @@ type ContainerRun struct {
 	mounts     []Mount  // Host is a volume's name unless it begins with a slash or a dot
 	env        []option // in their order: the last one counts
 	envFiles   []string
-	compose    etcdconf.Settings // variables for envFiles if compose reads them; nil if a runtime does
-	passed     []string          // variables that take the value of the runtime's own environment
-	inherits   bool              // all of them
+	compose    conf.Settings // variables for envFiles if compose reads them; nil if a runtime does
+	passed     []string      // variables that take the value of the runtime's own environment
+	inherits   bool          // all of them
 	image      string
-	entrypoint []etcdconf.Argument
-	command    []etcdconf.Argument // after the image
+	entrypoint []conf.Argument
+	command    []conf.Argument // after the image
 	dir        string
 	network    string
 	ports      map[string]string // of the machine, by the container's
@@ -37,7 +35,7 @@ type ContainerRun struct {
 }
 
 // parseRun reads the options of `docker run`, the image and its command.
-func parseRun(program string, args []etcdconf.Argument) (run ContainerRun, err error) {
+func parseRun(program string, args []conf.Argument) (run ContainerRun, err error) {
 	of := program + " run"
 	found, rest, err := runOptions.parse(of, args)
 	if err != nil {
@@ -53,7 +51,7 @@ func parseRun(program string, args []etcdconf.Argument) (run ContainerRun, err e
 	return run, nil
 }
 
-func (c *ContainerRun) addOption(name string, value etcdconf.Argument) {
+func (c *ContainerRun) addOption(name string, value conf.Argument) {
 	switch name {
 	case "v", "volume", "mount":
 		if value.Unclear != "" {
@@ -86,12 +84,12 @@ func (c *ContainerRun) addOption(name string, value etcdconf.Argument) {
 }
 
 // entrypointWords returns an entry point: one program, or podman's list in JSON.
-func entrypointWords(value etcdconf.Argument) []etcdconf.Argument {
+func entrypointWords(value conf.Argument) []conf.Argument {
 	var list []string
 	if json.Unmarshal([]byte(value.Text), &list) != nil && value.Text != "" {
 		list = []string{value.Text}
 	}
-	all := make([]etcdconf.Argument, 0, len(list))
+	all := make([]conf.Argument, 0, len(list))
 	for _, text := range list {
 		value.Text = text
 		all = append(all, value)
@@ -137,9 +135,9 @@ func parseMount(option, value string) (Mount, bool) {
 }
 
 // commandLine returns the entry point and the command, or the program that the image starts by itself.
-func (c *ContainerRun) commandLine() []etcdconf.Argument {
+func (c *ContainerRun) commandLine() []conf.Argument {
 	if len(c.entrypoint) == 0 && (len(c.command) == 0 || strings.HasPrefix(c.command[0].Text, "-")) {
-		return append([]etcdconf.Argument{{Text: ImageProgram(c.image)}}, c.command...)
+		return append([]conf.Argument{{Text: ImageProgram(c.image)}}, c.command...)
 	}
 	return slices.Concat(c.entrypoint, c.command)
 }
@@ -166,7 +164,7 @@ func imageName(image string) string {
 func (r Resolver) FollowContainer(p Process, l Launch, run ContainerRun) ([]Process, error) {
 	p.Mounts = r.locate(run.Runtime, l.Dir, run.mounts)
 	p.Container, p.Image, p.Network, p.Ports = true, run.image, run.network, run.ports
-	env := etcdconf.Settings{}
+	env := conf.Settings{}
 	if run.inherits {
 		maps.Copy(env, l.Env)
 	}
@@ -193,7 +191,7 @@ func (r Resolver) FollowContainer(p Process, l Launch, run ContainerRun) ([]Proc
 		env[name] = scriptVariable(name, value, o.value.Unclear, o.value.Source)
 	}
 	inner := Launch{
-		Given: etcdconf.Given{
+		Given: conf.Given{
 			Args: run.commandLine(), Env: env, Dir: path.Join("/", run.dir), DirUnclear: run.unclear,
 		},
 		depth: l.depth + 1,
@@ -208,10 +206,10 @@ func (r Resolver) FollowContainer(p Process, l Launch, run ContainerRun) ([]Proc
 }
 
 // bitnamiArgs skips the scripts of that image, which end with etcd and their own arguments.
-func bitnamiArgs(args []etcdconf.Argument) []etcdconf.Argument {
+func bitnamiArgs(args []conf.Argument) []conf.Argument {
 	for len(args) > 0 && strings.HasPrefix(args[0].Text, "/opt/bitnami/scripts/etcd/") {
 		if args = args[1:]; len(args) == 0 || strings.HasPrefix(args[0].Text, "-") {
-			return append([]etcdconf.Argument{{Text: "etcd"}}, args...)
+			return append([]conf.Argument{{Text: "etcd"}}, args...)
 		}
 	}
 	return args
@@ -236,7 +234,7 @@ func (r Resolver) FollowImage(p Process, l Launch) ([]Process, error) {
 	}
 	server := NamedEtcd(imageName(p.Image))
 	for _, flag := range []string{"data-dir", "listen-client-urls", "listen-peer-urls", "initial-cluster"} {
-		_, set := l.Env[etcdconf.Variable(flag)]
+		_, set := l.Env[conf.FlagVariable(flag)]
 		server = server || set
 	}
 	if !server {
@@ -246,7 +244,7 @@ func (r Resolver) FollowImage(p Process, l Launch) ([]Process, error) {
 }
 
 // readEnvFile reads a file as container runtimes do, or as compose does, which interpolates variables.
-func (r Resolver) readEnvFile(p *Process, file string, env, compose etcdconf.Settings) {
+func (r Resolver) readEnvFile(p *Process, file string, env, compose conf.Settings) {
 	p.PlainFiles = append(p.PlainFiles[:len(p.PlainFiles):len(p.PlainFiles)], file)
 	text, err := r.Read(file)
 	if err != nil {
@@ -258,9 +256,9 @@ func (r Resolver) readEnvFile(p *Process, file string, env, compose etcdconf.Set
 		maps.Copy(env, readDotEnv(text, file, compose))
 		return
 	}
-	for _, a := range unit.PlainEnvFile(text) {
-		env[a.Name] = etcdconf.Setting{
-			Value: a.Value, Source: file, Origin: etcdconf.Origin{Kind: etcdconf.InPlainFile, Name: a.Name},
+	for _, a := range conf.PlainEnvFile(text) {
+		env[a.Name] = conf.Setting{
+			Value: a.Value, Source: file, Origin: conf.Origin{Kind: conf.InPlainFile, Name: a.Name},
 		}
 	}
 }
@@ -269,7 +267,7 @@ func (r Resolver) readEnvFile(p *Process, file string, env, compose etcdconf.Set
 // unclear.
 func (r Resolver) NoteUnread(p *Process, file string, err error) {
 	r.Report(file, err)
-	if !tree.Missing(err) {
+	if !conf.IsMissing(err) {
 		p.Unclear = fmt.Errorf("read %s: %w", file, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 var graphRoot = regexp.MustCompile(`(?m)^[ \t]*graphroot[ \t]*=[ \t]*["']([^"']+)["']`)
@@ -140,7 +140,7 @@ func (r Resolver) dockerContainer(dir string) (Stored, error) {
 	}
 	s.ContainerRun = ContainerRun{
 		Name: strings.TrimPrefix(c.Name, "/"), image: c.Config.Image, dir: c.Config.WorkingDir,
-		entrypoint: etcdconf.FromScript(s.File, append([]string{c.Path}, c.Args...)),
+		entrypoint: conf.FromScript(s.File, append([]string{c.Path}, c.Args...)),
 		env:        envOptions(s.File, c.Config.Env),
 	}
 	for inside, m := range c.MountPoints {
@@ -169,7 +169,7 @@ func (r Resolver) dockerContainer(dir string) (Stored, error) {
 func envOptions(file string, env []string) []option {
 	all := make([]option, 0, len(env))
 	for _, v := range env {
-		all = append(all, option{"env", etcdconf.Argument{Text: v, Source: file}})
+		all = append(all, option{"env", conf.Argument{Text: v, Source: file}})
 	}
 	return all
 }
@@ -219,7 +219,7 @@ func (r Resolver) readPodman(s *Stored) bool {
 		return false
 	}
 	s.ContainerRun = ContainerRun{
-		dir: spec.Process.Cwd, entrypoint: etcdconf.FromScript(s.File, spec.Process.Args),
+		dir: spec.Process.Cwd, entrypoint: conf.FromScript(s.File, spec.Process.Args),
 		image: spec.Annotations["io.container.image"], env: envOptions(s.File, spec.Process.Env),
 	}
 	for _, m := range spec.Mounts {
@@ -234,7 +234,7 @@ func (r Resolver) readPodman(s *Stored) bool {
 func (r Resolver) followStored(p Process, l Launch, program, name string) ([]Process, error) {
 	for _, before := range p.Before {
 		some, err := r.Follow(p, Launch{
-			Given: etcdconf.Given{Args: before, Env: l.Env, Dir: l.Dir}, depth: l.depth + 1,
+			Given: conf.Given{Args: before, Env: l.Env, Dir: l.Dir}, depth: l.depth + 1,
 		})
 		if err != nil {
 			return nil, err

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // options are the known options of a command, and whether they take a value: "-v" and "--volume" do, "--rm"
@@ -90,12 +90,12 @@ var rktOptions = newOptions(`
 // An option is one that a command line has.
 type option struct {
 	name  string
-	value etcdconf.Argument
+	value conf.Argument
 }
 
 // parse reads options up to the first other word, and returns the rest. An unknown option is an error, since
 // it may take the next word, unless o has "*".
-func (o options) parse(of string, args []etcdconf.Argument) (found []option, rest []etcdconf.Argument,
+func (o options) parse(of string, args []conf.Argument) (found []option, rest []conf.Argument,
 	err error,
 ) {
 	for len(args) > 0 {

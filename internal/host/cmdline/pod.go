@@ -12,8 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/yamledit"
+	"etcd-steward/internal/host/conf"
 )
 
 // A PodContainer has the fields of a container that matter here.
@@ -77,14 +76,14 @@ func (r Resolver) FollowPod(p Process, pod *Pod, c *PodContainer, file, runtime 
 
 // launch returns a container's command line as the kubelet assembles it.
 func (c *PodContainer) launch(file string) Launch {
-	l := Launch{Given: etcdconf.Given{Env: etcdconf.Settings{}, Dir: path.Join("/", c.WorkingDir)}}
+	l := Launch{Given: conf.Given{Env: conf.Settings{}, Dir: path.Join("/", c.WorkingDir)}}
 	if c.EnvFrom.Kind != 0 {
 		l.Doubt = "envFrom in " + file
 	}
 	for _, e := range c.Env {
-		s := etcdconf.Setting{
+		s := conf.Setting{
 			Value: expandDollars(e.Value, l.Env).Text, Source: file,
-			Origin: etcdconf.Origin{Kind: etcdconf.InEnvironment, Name: e.Name},
+			Origin: conf.Origin{Kind: conf.InEnvironment, Name: e.Name},
 		}
 		if e.ValueFrom.Kind != 0 {
 			s.Unclear = "$(" + e.Name + "), which the kubelet sets when the pod starts"
@@ -97,7 +96,7 @@ func (c *PodContainer) launch(file string) Launch {
 	}
 	for i, word := range words {
 		a := expandDollars(word, l.Env)
-		a.Source, a.Origin = file, etcdconf.Origin{Kind: etcdconf.InCommand, Index: i - 1}
+		a.Source, a.Origin = file, conf.Origin{Kind: conf.InCommand, Index: i - 1}
 		l.Args = append(l.Args, a)
 	}
 	return l
@@ -106,7 +105,7 @@ func (c *PodContainer) launch(file string) Launch {
 var kubeletVariable = regexp.MustCompile(`\$(\$|\([^$)]*\))`)
 
 // expandDollars expands variables as the kubelet does: $(NAME) if the variable is set, and $$ to one dollar.
-func expandDollars(text string, env etcdconf.Settings) (a etcdconf.Argument) {
+func expandDollars(text string, env conf.Settings) (a conf.Argument) {
 	a.Text = kubeletVariable.ReplaceAllStringFunc(text, func(found string) string {
 		if found == "$$" {
 			return "$"
@@ -174,7 +173,7 @@ func (r Resolver) followKubePlay(p Process, l Launch) ([]Process, error) {
 			break
 		}
 		if err == nil && len(n.Content) > 0 {
-			if inner := yamledit.Field(n.Content[0], "spec", "template"); inner != nil { // a deployment's
+			if inner := conf.YAMLField(n.Content[0], "spec", "template"); inner != nil { // a deployment's
 				n = *inner
 			}
 			err = n.Decode(&pod)

@@ -11,11 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/shell"
-	"etcd-steward/internal/host/tree"
-	"etcd-steward/internal/host/unit"
-	"etcd-steward/internal/host/yamledit"
+	"etcd-steward/internal/host/cmdline/shell"
+	"etcd-steward/internal/host/conf"
 )
 
 // A composeService has the fields of a service that matter here, as one file has them.
@@ -45,17 +42,17 @@ type composeVolume struct {
 
 // A composeProject is the result of all files of one call of compose.
 type composeProject struct {
-	tree.Tree
+	conf.Tree
 	name, dir string
 	runtime   string
-	env       etcdconf.Settings
+	env       conf.Settings
 	files     []string
 	services  map[string][]composeService // later ones extend and override those before them
 	volumes   map[string]composeVolume
 }
 
 // readProject reads the files of a call of compose.
-func readProject(t tree.Tree, l Launch, given []option) (*composeProject, error) {
+func readProject(t conf.Tree, l Launch, given []option) (*composeProject, error) {
 	p := &composeProject{
 		Tree: t, services: map[string][]composeService{},
 		volumes: map[string]composeVolume{},
@@ -84,7 +81,7 @@ func readProject(t tree.Tree, l Launch, given []option) (*composeProject, error)
 	if envFiles == nil {
 		envFiles = []string{path.Join(p.dir, ".env")}
 	}
-	p.env = etcdconf.Settings{}
+	p.env = conf.Settings{}
 	for _, file := range envFiles {
 		text, _ := p.Read(file)
 		maps.Copy(p.env, readDotEnv(text, file, p.env))
@@ -102,9 +99,9 @@ func readProject(t tree.Tree, l Launch, given []option) (*composeProject, error)
 }
 
 // readDotEnv returns the variables of a file as compose reads it, which may use those in env.
-func readDotEnv(text []byte, file string, env etcdconf.Settings) etcdconf.Settings {
-	all, known := etcdconf.Settings{}, shell.NewEnvironment(env)
-	for _, a := range unit.DotEnvFile(text) {
+func readDotEnv(text []byte, file string, env conf.Settings) conf.Settings {
+	all, known := conf.Settings{}, shell.NewEnvironment(env)
+	for _, a := range conf.DotEnvFile(text) {
 		value, unclear := interpolateText(a.Value, known)
 		all[a.Name] = scriptVariable(a.Name, value, unclear, file)
 		known.Set(a.Name, all[a.Name])
@@ -120,7 +117,7 @@ var composeFiles = []string{"compose.yaml", "compose.yml", "docker-compose.yml",
 func (p *composeProject) defaultFiles(l Launch, dir string) []string {
 	text, _ := p.Read(path.Join(dir, ".env"))
 	list := l.Env["COMPOSE_FILE"].Value
-	for _, a := range unit.DotEnvFile(text) {
+	for _, a := range conf.DotEnvFile(text) {
 		if a.Name == "COMPOSE_FILE" {
 			list = cmp.Or(list, a.Value)
 		}
@@ -168,7 +165,7 @@ func (p *composeProject) addFile(file string) error {
 	if err := yaml.Unmarshal(text, &doc); err != nil {
 		return fmt.Errorf("parse %s: %w", file, err)
 	}
-	root, err := yamledit.Plain(&doc, yamledit.OwnWins)
+	root, err := conf.PlainYAML(&doc, conf.OwnWins)
 	if err != nil {
 		return fmt.Errorf("parse %s: %w", file, err)
 	}
@@ -220,10 +217,10 @@ func (p *composeProject) resolveExtends(s composeService, siblings map[string]co
 		return nil, errors.New("too many services extend each other")
 	}
 	name, file := s.Extends.Value, ""
-	if n := yamledit.Field(&s.Extends, "service"); n != nil {
+	if n := conf.YAMLField(&s.Extends, "service"); n != nil {
 		name = n.Value
 	}
-	if n := yamledit.Field(&s.Extends, "file"); n != nil {
+	if n := conf.YAMLField(&s.Extends, "file"); n != nil {
 		file = absolute(s.dir, n.Value)
 	}
 	if file != "" && file != s.file {
@@ -287,7 +284,7 @@ func (p *composeProject) containerRun(name string) (ContainerRun, error) {
 	}
 	for i, m := range run.mounts {
 		v, named := p.volumes[m.Host]
-		external := yamledit.Field(&v.External, "name")
+		external := conf.YAMLField(&v.External, "name")
 		switch {
 		case path.IsAbs(m.Host) || strings.HasPrefix(m.Host, "."):
 		case path.IsAbs(v.Options.Device) && binds(v.Options.Mount):
@@ -307,7 +304,7 @@ func (p *composeProject) containerRun(name string) (ContainerRun, error) {
 func (s *composeService) addTo(run *ContainerRun) error {
 	run.image, run.network = cmp.Or(s.Image, run.image), cmp.Or(s.NetworkMode, run.network)
 	run.dir = cmp.Or(s.WorkingDir, run.dir)
-	for to, from := range map[*[]etcdconf.Argument]*yaml.Node{
+	for to, from := range map[*[]conf.Argument]*yaml.Node{
 		&run.command: &s.Command, &run.entrypoint: &s.Entrypoint,
 	} {
 		if from.Kind == 0 || from.Tag == "!!null" {
@@ -320,15 +317,15 @@ func (s *composeService) addTo(run *ContainerRun) error {
 		*to = words
 	}
 	for _, text := range composeList(&s.Environment, "=") {
-		run.addOption("env", etcdconf.Argument{Text: text, Source: s.file})
+		run.addOption("env", conf.Argument{Text: text, Source: s.file})
 	}
 	for _, text := range composeList(&s.EnvFile, "") {
 		run.envFiles = append(run.envFiles, absolute(s.dir, text))
 	}
 	for _, v := range s.Ports.Content {
 		text := v.Value
-		if published, target := yamledit.Field(v, "published"),
-			yamledit.Field(v, "target"); published != nil &&
+		if published, target := conf.YAMLField(v, "published"),
+			conf.YAMLField(v, "target"); published != nil &&
 			target != nil {
 			text = published.Value + ":" + target.Value
 		}

@@ -3,7 +3,7 @@ package cmdline
 import (
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // followRkt follows rkt run: options, an image with options of its own, and its arguments after "--".
@@ -46,13 +46,13 @@ func (r Resolver) followRkt(p Process, l Launch) ([]Process, error) {
 		case "inherit-env":
 			run.inherits = true
 		case "exec":
-			run.entrypoint = []etcdconf.Argument{o.value}
+			run.entrypoint = []conf.Argument{o.value}
 		case "working-dir":
 			run.dir = o.value.Text
 		}
 	}
 	if len(run.entrypoint) == 0 { // words after an image are arguments, never a program
-		run.entrypoint = []etcdconf.Argument{{Text: ImageProgram(run.image)}}
+		run.entrypoint = []conf.Argument{{Text: ImageProgram(run.image)}}
 	}
 	return r.FollowContainer(p, l, run)
 }

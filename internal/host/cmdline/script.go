@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/shell"
-	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/cmdline/shell"
+	"etcd-steward/internal/host/conf"
 )
 
 var shells = map[string]bool{"sh": true, "bash": true, "dash": true, "ash": true, "ksh": true}
@@ -24,7 +23,7 @@ const maxScript = 256 << 10
 
 // view is the machine's files as a process sees them. A container sees only its mounts.
 type view struct {
-	tree.Tree
+	conf.Tree
 	p *Process
 }
 
@@ -73,7 +72,7 @@ func (v view) isScript(name string) bool {
 }
 
 // addSeen adds files that the process names.
-func (p *Process) addSeen(t tree.Tree, files ...string) {
+func (p *Process) addSeen(t conf.Tree, files ...string) {
 	for _, file := range files {
 		if outside, err := (view{t, p}).outside(file); err == nil {
 			p.AddFiles(outside)
@@ -81,8 +80,8 @@ func (p *Process) addSeen(t tree.Tree, files ...string) {
 	}
 }
 
-// A script is a program that is a text.
-type script struct {
+// A scriptFile is a program that is a text.
+type scriptFile struct {
 	text, file string
 	isShell    bool // a shell reads it
 }
@@ -92,7 +91,7 @@ var binDirs = []string{
 }
 
 // findScript returns the script that a program is, if it is one.
-func (r Resolver) findScript(p *Process, l Launch, program string) script {
+func (r Resolver) findScript(p *Process, l Launch, program string) scriptFile {
 	files := []string{absolute(l.Dir, program)}
 	if !strings.Contains(program, "/") {
 		files = nil
@@ -106,18 +105,18 @@ func (r Resolver) findScript(p *Process, l Launch, program string) script {
 			continue
 		}
 		if st.Size() > maxScript || !(view{r.Tree, p}).isScript(file) {
-			return script{}
+			return scriptFile{}
 		}
 		s, ok := r.readScript(p, l, file)
 		if !ok {
-			return script{}
+			return scriptFile{}
 		}
 		line, _, _ := strings.Cut(s.text, "\n")
 		s.isShell = slices.ContainsFunc(strings.Fields(strings.TrimPrefix(line, "#!")),
 			func(word string) bool { return shells[path.Base(word)] })
 		return s
 	}
-	return script{}
+	return scriptFile{}
 }
 
 // interpreters are programs whose scripts are not evaluated.
@@ -128,7 +127,7 @@ var startsInText = regexp.MustCompile(
 	`bin/etcd[0-9]?["'\s]|["']etcd["']\s*,\s*["']-|(?m)^(exec )?etcd[ \t]+-`)
 
 // checkForeign returns an error for a script in another language that seems to run etcd.
-func (r Resolver) checkForeign(p *Process, l Launch, program string, s script) error {
+func (r Resolver) checkForeign(p *Process, l Launch, program string, s scriptFile) error {
 	if interpreters.MatchString(program) {
 		for _, a := range l.Args {
 			if !strings.HasPrefix(a.Text, "-") {
@@ -145,7 +144,7 @@ func (r Resolver) checkForeign(p *Process, l Launch, program string, s script) e
 }
 
 // followShell follows a call of a shell: with -c and a text, or with a script.
-func (r Resolver) followShell(p Process, l Launch, program etcdconf.Argument) ([]Process, error) {
+func (r Resolver) followShell(p Process, l Launch, program conf.Argument) ([]Process, error) {
 	s, args, err := r.shellScript(&p, l, program)
 	if err != nil {
 		return nil, err
@@ -154,8 +153,8 @@ func (r Resolver) followShell(p Process, l Launch, program etcdconf.Argument) ([
 }
 
 // shellScript returns the script that a shell runs with the arguments in l, and the script's $0, $1 ...
-func (r Resolver) shellScript(p *Process, l Launch, program etcdconf.Argument) (s script,
-	args []etcdconf.Argument, err error,
+func (r Resolver) shellScript(p *Process, l Launch, program conf.Argument) (s scriptFile,
+	args []conf.Argument, err error,
 ) {
 	args, isText := l.Args, false
 	for len(args) > 0 && strings.ContainsAny(args[0].Text[:min(1, len(args[0].Text))], "-+") {
@@ -182,25 +181,25 @@ func (r Resolver) shellScript(p *Process, l Launch, program etcdconf.Argument) (
 	case args[0].Unclear != "":
 		return s, nil, aboutEtcd(l.text(), errors.New(args[0].Unclear))
 	}
-	s = script{text: args[0].Text, file: args[0].Source}
+	s = scriptFile{text: args[0].Text, file: args[0].Source}
 	if args = args[1:]; len(args) == 0 {
-		args = []etcdconf.Argument{program}
+		args = []conf.Argument{program}
 	}
 	return s, args, nil
 }
 
 // readScript reads a script that an interpreter is given: it needs no first line that names one.
-func (r Resolver) readScript(p *Process, l Launch, name string) (script, bool) {
+func (r Resolver) readScript(p *Process, l Launch, name string) (scriptFile, bool) {
 	name = absolute(l.Dir, name)
 	text, err := view{r.Tree, p}.Read(name)
-	return script{text: string(text), file: name}, err == nil && len(text) <= maxScript
+	return scriptFile{text: string(text), file: name}, err == nil && len(text) <= maxScript
 }
 
 // mentions are words of which a script has one if it is worth evaluating.
 var mentions = []string{"etcd", "ETCD", "kube", "docker", "podman", "exec"}
 
 // followScript evaluates a shell's text, and follows the programs that it runs.
-func (r Resolver) followScript(p Process, l Launch, text, source string, args []etcdconf.Argument) ([]Process,
+func (r Resolver) followScript(p Process, l Launch, text, source string, args []conf.Argument) ([]Process,
 	error,
 ) {
 	if !slices.ContainsFunc(mentions, func(word string) bool { return strings.Contains(text, word) }) {
@@ -244,7 +243,7 @@ func (r Resolver) WrittenFiles(p Process, l Launch) []string {
 		l.Args = args[1:]
 		s, args, _ = r.shellScript(&p, l, first)
 	} else if !s.isShell {
-		s, args = script{text: `"$@"`, file: first.Source}, append([]etcdconf.Argument{{Text: "-"}}, args...)
+		s, args = scriptFile{text: `"$@"`, file: first.Source}, append([]conf.Argument{{Text: "-"}}, args...)
 	}
 	l.Args = args
 	did, _ := shell.Run(shell.Script{Given: l.Given, Text: s.text, File: s.file, Files: view{r.Tree, &p}})

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // A wrapper is a program that runs the command after its own options.
@@ -89,14 +89,14 @@ func (r Resolver) followWrapper(p Process, l Launch, program string, by wrapper)
 func (r Resolver) followEnv(p Process, l Launch) ([]Process, error) {
 	env := maps.Clone(l.Env)
 	if env == nil {
-		env = etcdconf.Settings{}
+		env = conf.Settings{}
 	}
 	for ; len(l.Args) > 0; l.Args = l.Args[1:] {
 		a := l.Args[0]
 		name, value, assigned := strings.Cut(a.Text, "=")
 		switch {
 		case slices.Contains([]string{"-i", "-", "--ignore-environment"}, a.Text):
-			env, l.Doubt = etcdconf.Settings{}, ""
+			env, l.Doubt = conf.Settings{}, ""
 		case (a.Text == "-u" || a.Text == "--unset") && len(l.Args) > 1:
 			l.Args = l.Args[1:]
 			delete(env, l.Args[0].Text)
@@ -117,16 +117,16 @@ func (r Resolver) followEnv(p Process, l Launch) ([]Process, error) {
 }
 
 // scriptVariable is a variable that steward does not rewrite.
-func scriptVariable(name, value, unclear, file string) etcdconf.Setting {
-	return etcdconf.Setting{
+func scriptVariable(name, value, unclear, file string) conf.Setting {
+	return conf.Setting{
 		Value: value, Unclear: unclear, Source: file,
-		Origin: etcdconf.Origin{Kind: etcdconf.InScript, Name: name},
+		Origin: conf.Origin{Kind: conf.InScript, Name: name},
 	}
 }
 
 // followDaemon follows start-stop-daemon, as init scripts use it.
 func (r Resolver) followDaemon(p Process, l Launch) ([]Process, error) {
-	var program []etcdconf.Argument
+	var program []conf.Argument
 	for i, a := range l.Args {
 		name, value, given := strings.Cut(a.Text, "=")
 		starts := slices.Contains([]string{"--exec", "-x", "--startas", "-a"}, name)
@@ -138,9 +138,9 @@ func (r Resolver) followDaemon(p Process, l Launch) ([]Process, error) {
 			return r.Follow(p, l)
 		case starts && given:
 			a.Text = value
-			program = []etcdconf.Argument{a}
+			program = []conf.Argument{a}
 		case starts && i+1 < len(l.Args):
-			program = []etcdconf.Argument{l.Args[i+1]}
+			program = []conf.Argument{l.Args[i+1]}
 		}
 	}
 	l.Args = program
@@ -162,7 +162,7 @@ func coreOS(p Process, l Launch) Process {
 		p.Mounts = append(p.Mounts, Mount{Host: path.Clean(data.Value), Inside: "/var/lib/etcd"})
 		l.Env["ETCD_DATA_DIR"] = scriptVariable("ETCD_DATA_DIR", "/var/lib/etcd", data.Unclear, data.Source)
 	}
-	if _, named := etcdconf.EtcdFlags(l.Args)["name"]; named {
+	if _, named := conf.EtcdFlags(l.Args)["name"]; named {
 		delete(l.Env, "ETCD_NAME") // etcd refuses to start with both
 	}
 	certificates := Mount{Host: "/etc/ssl/certs", Inside: "/etc/ssl/certs"}

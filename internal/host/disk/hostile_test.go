@@ -15,7 +15,7 @@ import (
 	"etcd-steward/integration/fixture"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // within fails a call that blocks.
@@ -58,7 +58,7 @@ func TestHostileDataDirectory(t *testing.T) {
 					t.Fatal(err)
 				}
 				m := &host.Machine{Root: "/"}
-				e := &host.Workload{Settings: etcdconf.Settings{"data-dir": {Value: dir}}}
+				e := &host.Workload{Settings: conf.Settings{"data-dir": {Value: dir}}}
 				if err := within(t, "reading whose data it is", func() error {
 					_, err := m.Whose(e)
 					return err

@@ -12,10 +12,10 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	reissue "etcd-steward/internal/pki"
 	"etcd-steward/membership/pki"
 )
 
@@ -151,7 +151,7 @@ func worthlessPair() (cert, key []byte, err error) {
 }
 
 func withoutCertificates(text []byte) (others []byte) {
-	for block := range reissue.Blocks(text) {
+	for block := range certs.Blocks(text) {
 		if block.Type != "CERTIFICATE" {
 			others = append(others, pem.EncodeToMemory(block)...)
 		}

@@ -1,7 +1,3 @@
-// Package certfile finds and replaces the certificate files of one machine. A private key is created where it
-// is used. One rename swaps a certificate and its key, so a crash at any point leaves a matching pair. Calls
-// with a tag are idempotent, and keep the files that they replace in the directory .steward-TAG beside them.
-// All paths are those of the machine, without its root.
 package certfile
 
 import (
@@ -13,7 +9,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/certnames"
+	"etcd-steward/internal/host/conf"
 )
 
 // A Role is a use of a certificate.
@@ -108,10 +104,10 @@ func findLayout(m *host.Machine, e *host.Workload, daemon DaemonClusters, propos
 	if e != nil {
 		f.addConfigured(Server, e, "cert-file", "key-file", "trusted-ca-file", c.Server)
 		f.addConfigured(Gateway, e, "client-cert-file", "client-key-file", "trusted-ca-file",
-			certnames.Files{CA: c.Server.CA})
+			conf.CertFiles{CA: c.Server.CA})
 		f.addConfigured(Peer, e, "peer-cert-file", "peer-key-file", "peer-trusted-ca-file", c.Peer)
 		f.addConfigured(PeerClient, e, "peer-client-cert-file", "peer-client-key-file",
-			"peer-trusted-ca-file", certnames.Files{CA: c.Peer.CA})
+			"peer-trusted-ca-file", conf.CertFiles{CA: c.Peer.CA})
 	}
 	for _, w := range APIServers(m, e) {
 		f.addConfigured(APIServer, w, "etcd-certfile", "etcd-keyfile", "etcd-cafile", c.APIServer)
@@ -131,8 +127,8 @@ func APIServers(m *host.Machine, e *host.Workload) []*host.Workload {
 }
 
 // addConfigured adds the files that three settings of a workload name.
-func (f *finder) addConfigured(r Role, w *host.Workload, cert, key, ca string, usual certnames.Files) {
-	files := certnames.Files{Cert: f.settingPath(w, cert), Key: f.settingPath(w, key)}
+func (f *finder) addConfigured(r Role, w *host.Workload, cert, key, ca string, usual conf.CertFiles) {
+	files := conf.CertFiles{Cert: f.settingPath(w, cert), Key: f.settingPath(w, key)}
 	files.CA = f.settingPath(w, ca)
 	if f.propose {
 		files.CA = cmp.Or(files.CA, usual.CA)
@@ -158,7 +154,7 @@ func (f *finder) settingPath(w *host.Workload, flag string) string {
 }
 
 // addPair adds a role to the pair with these files. p has the reader of a new pair.
-func (f *finder) addPair(r Role, files certnames.Files, p Pair) {
+func (f *finder) addPair(r Role, files conf.CertFiles, p Pair) {
 	f.trusted[r] = files.CA
 	for i := range f.Pairs {
 		if known := &f.Pairs[i]; sameFile(f.machine, known.Cert, files.Cert) {
@@ -172,34 +168,34 @@ func (f *finder) addPair(r Role, files certnames.Files, p Pair) {
 	f.Pairs = append(f.Pairs, p)
 }
 
-func (f *finder) addAdmin(e *host.Workload, files certnames.Files) {
+func (f *finder) addAdmin(e *host.Workload, files conf.CertFiles) {
 	if _, ok := f.Of(Server); !ok {
 		return
 	}
 	t := f.machine.Tree()
-	if beside := certnames.Kubeadm(path.Dir(f.trusted[Server])).Admin; t.Exists(beside.Cert) {
+	if beside := conf.KubeadmCerts(path.Dir(f.trusted[Server])).Admin; t.Exists(beside.Cert) {
 		files = beside
 	}
 	files.CA = f.trusted[Server]
 	if own := etcdctlFiles(e); own.Cert != "" && own.Key != "" && t.Exists(own.Cert) {
-		files = certnames.Files{Cert: own.Cert, Key: own.Key, CA: cmp.Or(own.CA, files.CA)}
+		files = conf.CertFiles{Cert: own.Cert, Key: own.Key, CA: cmp.Or(own.CA, files.CA)}
 	}
 	if f.propose || t.Exists(files.Cert) {
 		f.addPair(Admin, files, ownReader())
 	}
 }
 
-func etcdctlFiles(e *host.Workload) certnames.Files {
-	return certnames.Etcdctl(func(variable string) string { return e.Etcdctl[variable].Value })
+func etcdctlFiles(e *host.Workload) conf.CertFiles {
+	return conf.EtcdctlCerts(func(variable string) string { return e.Etcdctl[variable].Value })
 }
 
 func ownReader() Pair { return Pair{UID: os.Geteuid(), GID: os.Getegid()} }
 
 // ConventionOf returns the file names of the installer that has set up a machine. e can be nil.
-func ConventionOf(m *host.Machine, e *host.Workload) certnames.Convention {
-	kubeadm := certnames.Kubeadm(certnames.KubeadmDir)
+func ConventionOf(m *host.Machine, e *host.Workload) conf.CertConvention {
+	kubeadm := conf.KubeadmCerts(conf.KubeadmCertDir)
 	if e == nil {
-		if kops := certnames.KOps(); m.Tree().Exists(path.Dir(kops.APIServer.Cert)) {
+		if kops := conf.KOpsCerts(); m.Tree().Exists(path.Dir(kops.APIServer.Cert)) {
 			return kops
 		}
 		return kubeadm
@@ -207,7 +203,7 @@ func ConventionOf(m *host.Machine, e *host.Workload) certnames.Convention {
 	for _, flag := range []string{"cert-file", "peer-cert-file"} {
 		file, _ := e.HostPath(e.Value(flag))
 		node := strings.TrimSuffix(strings.TrimPrefix(path.Base(file), "member-"), ".pem")
-		for _, c := range certnames.All(node) {
+		for _, c := range conf.CertConventions(node) {
 			if file == c.Server.Cert || file == c.Peer.Cert {
 				return c
 			}
@@ -215,17 +211,17 @@ func ConventionOf(m *host.Machine, e *host.Workload) certnames.Convention {
 	}
 	switch {
 	case !isFirstEtcd(m, e) && e.Kind == host.StaticPod:
-		own := certnames.Kubeadm(path.Join(path.Dir(certnames.KubeadmDir), e.Name))
+		own := conf.KubeadmCerts(path.Join(path.Dir(conf.KubeadmCertDir), e.Name))
 		own.APIServer = kubeadm.APIServer
 		return own
 	case !isFirstEtcd(m, e):
-		return certnames.Plain(path.Join(certnames.PlainDir, e.Name))
+		return conf.PlainCerts(path.Join(conf.PlainCertDir, e.Name))
 	case e.Kind == host.StaticPod:
 		return kubeadm
 	case slices.Contains(e.Files, "/etc/etcd.env"):
-		return certnames.Kubespray(m.Hostname)
+		return conf.KubesprayCerts(m.Hostname)
 	}
-	return certnames.Plain(certnames.PlainDir)
+	return conf.PlainCerts(conf.PlainCertDir)
 }
 
 // isFirstEtcd reports whether a machine's default files belong to e, and not to another etcd beside it.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 )
 
@@ -135,4 +134,4 @@ func TestSingleFileMountIsRefused(t *testing.T) {
 }
 
 // noDaemon returns the daemon's clusters on a machine without steward.yaml.
-func noDaemon(*host.Machine) []config.DaemonCluster { return []config.DaemonCluster{{Name: "main"}} }
+func noDaemon(*host.Machine) []host.DaemonCluster { return []host.DaemonCluster{{Name: "main"}} }

@@ -9,21 +9,19 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/certnames"
-	"etcd-steward/internal/host/setup"
-	"etcd-steward/internal/host/unit"
+	"etcd-steward/internal/host/conf"
+	"etcd-steward/internal/host/control"
 )
 
 // readerOf returns a pair without files that has the user and the groups of a workload.
 func readerOf(m *host.Machine, w *host.Workload) (p Pair, err error) {
-	if p.UID, p.GID, err = setup.RunsAs(m, w); err != nil || w.User == "" {
+	if p.UID, p.GID, err = control.RunsAs(m, w); err != nil || w.User == "" {
 		return p, err
 	}
 	var named []string
 	if w.Service != nil {
-		for _, entry := range unit.List(w.Service.Entries, "Service", "SupplementaryGroups") {
+		for _, entry := range conf.ListEntries(w.Service.Entries, "Service", "SupplementaryGroups") {
 			named = append(named, strings.Fields(entry.Value)...)
 		}
 	}
@@ -42,32 +40,32 @@ func readerOf(m *host.Machine, w *host.Workload) (p Pair, err error) {
 }
 
 // DaemonClusters reads the clusters of a machine's steward.yaml.
-type DaemonClusters func(*host.Machine) []config.DaemonCluster
+type DaemonClusters func(*host.Machine) []host.DaemonCluster
 
 // addDaemon adds stewardd's files: those in steward.yaml, else those that systemd passes as credentials.
 func (f *finder) addDaemon(e *host.Workload) {
 	m := f.machine
 	all := f.daemon(m)
-	i := slices.IndexFunc(all, func(cl config.DaemonCluster) bool {
+	i := slices.IndexFunc(all, func(cl host.DaemonCluster) bool {
 		return len(all) == 1 && isFirstEtcd(m, e) || e != nil && (cl.Name == e.Name || e.Serves(cl.Endpoints))
 	})
 	if i < 0 {
 		return
 	}
 	cluster := all[i]
-	var entries []unit.Entry
-	if service, err := unit.Load(m.Tree(), "stewardd.service"); err == nil {
+	var entries []conf.UnitEntry
+	if service, err := conf.LoadService(m.Tree(), "stewardd.service"); err == nil {
 		entries = service.Entries
 	}
 	sources := map[string]string{}
-	for _, entry := range unit.List(entries, "Service", "LoadCredential") {
-		value, _ := unit.NewSpecifiers("stewardd.service", m.Hostname).Expand(entry.Value)
+	for _, entry := range conf.ListEntries(entries, "Service", "LoadCredential") {
+		value, _ := conf.NewSpecifiers("stewardd.service", m.Hostname).Expand(entry.Value)
 		if name, file, _ := strings.Cut(value, ":"); path.IsAbs(file) {
 			sources[name] = file
 		}
 	}
 	source := func(configured, name string) string {
-		if cluster.TLS == (config.TLS{}) {
+		if cluster.TLS == (host.ClientTLS{}) {
 			configured = cmp.Or(sources[name+"."+cluster.Name], sources[name])
 		} else if copied, ok := strings.CutPrefix(configured, "/run/credentials/stewardd.service/"); ok {
 			configured = sources[copied]
@@ -78,14 +76,14 @@ func (f *finder) addDaemon(e *host.Workload) {
 		return configured
 	}
 	t := cluster.TLS
-	files := certnames.Files{
+	files := conf.CertFiles{
 		Cert: source(t.Cert, "etcd-cert"), Key: source(t.Key, "etcd-key"), CA: source(t.CA, "etcd-ca"),
 	}
 	if files.Cert == "" || files.Key == "" {
 		return
 	}
-	p, err := readerOf(m, &host.Workload{User: unit.Last(entries, "Service", "User")})
-	if err != nil || files.Key != t.Key || setup.Unreadable(m, p.UID, p.GID, files.Key) != "" {
+	p, err := readerOf(m, &host.Workload{User: conf.LastValue(entries, "Service", "User")})
+	if err != nil || files.Key != t.Key || control.Unreadable(m, p.UID, p.GID, files.Key) != "" {
 		p = ownReader() // systemd, or root's commands
 	}
 	f.addPair(Daemon, files, p)
@@ -108,7 +106,7 @@ func RefreshDaemon(ctx context.Context, m *host.Machine, pairs []Pair, bundles .
 	if m.Root != "/" { // systemd is not that machine's
 		return false, nil
 	}
-	files, control := slices.Clone(bundles), setup.NewControl(m)
+	files, control := slices.Clone(bundles), control.New(m)
 	for _, p := range pairs {
 		files = append(files, p.Cert)
 	}

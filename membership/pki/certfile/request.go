@@ -18,7 +18,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/membership/pki"
 )
 
@@ -200,7 +200,7 @@ func listOf(e *host.Workload, flag string) []string {
 	if e == nil {
 		return nil
 	}
-	return etcdconf.Split(e.Value(flag))
+	return conf.SplitList(e.Value(flag))
 }
 
 func firstOf(e *host.Workload, flag string) string { return cmp.Or(listOf(e, flag)...) }

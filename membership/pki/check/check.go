@@ -1,7 +1,3 @@
-// Package check judges certificates by role: one file can serve clients well and fail as a peer. A role fails
-// exactly if etcd would reject it, because files are read and verified as etcd does it.
-//
-// It is pure: package collect reads the files and makes the handshakes. No result contains a key.
 package check
 
 import (

@@ -14,7 +14,7 @@ import (
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/pki"
+	"etcd-steward/internal/certs"
 )
 
 func fileWith(text string) File { return File{Path: "file", Data: []byte(text)} }
@@ -113,9 +113,9 @@ func FuzzFiles(f *testing.F) {
 			t.Fatal(err)
 		}
 		pool, err := tlsutil.NewCertPool([]string{path})
-		if certs, stray := Load(data); (stray == nil) != (err == nil) || err == nil &&
-			!pool.Equal(pki.Pool(certs...)) {
-			t.Errorf("%d certificates, %v; etcd: %v", len(certs), stray, err)
+		if loaded, stray := Load(data); (stray == nil) != (err == nil) || err == nil &&
+			!pool.Equal(certs.Pool(loaded...)) {
+			t.Errorf("%d certificates, %v; etcd: %v", len(loaded), stray, err)
 		}
 		file := fileWith(string(data))
 		if _, err := tls.X509KeyPair(data, data); err != nil &&

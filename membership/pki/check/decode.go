@@ -11,24 +11,24 @@ import (
 	"math/big"
 	"strings"
 
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/pki"
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
 
 // Load returns the certificates that load from a PEM text. The error describes the first block that is not a
 // certificate: etcd does not start with such a CA file, while most other programs skip the block.
-func Load(text []byte) (certs []*x509.Certificate, stray error) {
-	for block := range pki.Blocks(text) {
+func Load(text []byte) (loaded []*x509.Certificate, stray error) {
+	for block := range certs.Blocks(text) {
 		c, err := x509.ParseCertificate(block.Bytes) // like etcd, whatever the block's type
 		if err == nil {
-			certs = append(certs, c)
+			loaded = append(loaded, c)
 		} else if stray == nil {
 			stray = fmt.Errorf("block %.40q is not a plain certificate (%w)", block.Type, err)
 		}
 	}
-	return certs, stray
+	return loaded, stray
 }
 
 // countBegun returns how many certificates a person sees in a text.
@@ -89,7 +89,7 @@ func (j *judge) loadChain() []*x509.Certificate {
 	if !j.isReadable(j.File) {
 		return nil
 	}
-	chain, err := pki.Certificates(j.File.Data)
+	chain, err := certs.Parse(j.File.Data)
 	if err != nil {
 		j.failf("encoding", j.reissue(), "%s has an invalid certificate: %v", j.File.Path, err)
 		return nil

@@ -17,7 +17,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/wait"
 )
 
@@ -91,7 +90,7 @@ func printable(text string) string {
 // context bounds the wait.
 func AwaitAPIServer(ctx context.Context, m *host.Machine, w *host.Workload) error {
 	var why error
-	var gate readyz.Gate
+	var gate host.ReadyPoller
 	ready, err := wait.Until(ctx, 250*time.Millisecond, wait.Forever, func() (bool, error) {
 		err := gate.Ask(ctx, m, w)
 		if why == nil || ctx.Err() == nil {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/host"
-	"etcd-steward/membership/health/doctor/logs"
+	"etcd-steward/internal/host/doctor"
 )
 
 // A Rejection counts the handshakes from one address that failed for one reason.
@@ -51,7 +51,7 @@ func Rejected(ctx context.Context, m *host.Machine, e *host.Workload, since time
 		return nil, fmt.Errorf("%s does not log rejected connections at log-level %s", e.Name, level)
 	}
 	counts := map[Rejection]int{}
-	err := logs.Since(ctx, m, e, since, func(line []byte) {
+	err := doctor.LinesSince(ctx, m, e, since, func(line []byte) {
 		if r, ok := parseRejection(line); ok && (counts[r] > 0 || len(counts) < maxRejections) {
 			counts[r]++
 		}

@@ -1,5 +1,3 @@
-// Package rollout makes the plans that change TLS on a live cluster: which machine does what, in which order,
-// and with which settings. It reads no files and makes no requests; package act executes the plans.
 package rollout
 
 import (
@@ -171,9 +169,9 @@ func (b *Basis) Endpoints(secure bool) (urls []string) {
 // other action, these are the URLs that it had before the plan.
 func (b *Basis) PeerURLs(m Member, after string) []string {
 	switch {
-	case b.Kind != Enable, after != SwitchPeers && after != Require:
+	case b.Kind != Enable, after != ActionSwitchPeers && after != ActionRequire:
 		return m.PeerURLs
-	case after == SwitchPeers && b.PeerPortShift != 0:
+	case after == ActionSwitchPeers && b.PeerPortShift != 0:
 		return union(m.PeerURLs, secured(m.PeerURLs, b.PeerPortShift))
 	}
 	return secured(m.PeerURLs, b.PeerPortShift)
@@ -188,8 +186,8 @@ func (b *Basis) Outdated(c *membership.Cluster, rollback bool) error {
 		if !ok && rollback {
 			continue
 		}
-		if address.SameSet(now.PeerURLs, b.PeerURLs(m, SwitchPeers)) ||
-			address.SameSet(now.PeerURLs, b.PeerURLs(m, Require)) {
+		if address.SameSet(now.PeerURLs, b.PeerURLs(m, ActionSwitchPeers)) ||
+			address.SameSet(now.PeerURLs, b.PeerURLs(m, ActionRequire)) {
 			m.PeerURLs = now.PeerURLs
 		}
 		expected.Members = append(expected.Members, m.Spec)

@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // Settings are the values of flags, by name. As a change, an empty value removes a flag.
 type Settings map[string]string
 
-func (s Settings) urls(flag string) []string { return etcdconf.Split(s[flag]) }
+func (s Settings) urls(flag string) []string { return conf.SplitList(s[flag]) }
 
 func (s Settings) setURLs(flag string, urls []string) { s[flag] = strings.Join(urls, ",") }
 
@@ -28,9 +28,9 @@ func (s Settings) ServesAnonymousTLS() bool {
 func (b *Basis) EtcdChanges(was, files Settings) map[string]Settings {
 	all := map[string]Settings{}
 	before := was
-	for _, action := range []string{Serve, SwitchPeers, Require} {
+	for _, action := range []string{ActionServe, ActionSwitchPeers, ActionRequire} {
 		after := maps.Clone(was)
-		after.setFiles(files, action == Require || !was.ServesAnonymousTLS())
+		after.setFiles(files, action == ActionRequire || !was.ServesAnonymousTLS())
 		b.setURLs(after, action)
 		changes := maps.Clone(after)
 		maps.DeleteFunc(changes, func(flag, value string) bool { return before[flag] == value })
@@ -61,7 +61,7 @@ func (b *Basis) setURLs(s Settings, action string) {
 	}
 	only := func(flag string, shift int) { s.setURLs(flag, secured(s.urls(flag), shift)) }
 	listen, shift := both, b.PeerPortShift
-	if action == Require {
+	if action == ActionRequire {
 		listen = only
 		s["initial-cluster"] = securedCluster(s["initial-cluster"], shift)
 	}
@@ -72,10 +72,10 @@ func (b *Basis) setURLs(s Settings, action string) {
 	if shift != 0 {
 		peers = listen
 	}
-	if action != Serve || shift != 0 {
+	if action != ActionServe || shift != 0 {
 		peers("listen-peer-urls", shift)
 	}
-	if action != Serve {
+	if action != ActionServe {
 		peers("initial-advertise-peer-urls", shift)
 		// Clients that follow the member list have their certificates by now.
 		only("advertise-client-urls", 0)
@@ -84,7 +84,7 @@ func (b *Basis) setURLs(s Settings, action string) {
 
 func securedCluster(initial string, shift int) string {
 	var all []string
-	for _, entry := range etcdconf.Split(initial) {
+	for _, entry := range conf.SplitList(initial) {
 		if name, peer, ok := strings.Cut(entry, "="); ok {
 			entry = name + "=" + secured([]string{peer}, shift)[0]
 		}

@@ -15,7 +15,7 @@ import (
 // mix their two servers up at random (etcd pulls 15517, 15518).
 var servesBoth = map[int64]int64{4: 25, 5: 8}
 
-// checkServesBoth refuses members that could cut their plaintext clients off in the step Serve.
+// checkServesBoth refuses members that could cut their plaintext clients off in the step ActionServe.
 func checkServesBoth(c *membership.Cluster) error {
 	var old []string
 	for _, m := range c.Members {

@@ -12,8 +12,7 @@ import (
 
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // adjustAll fits the objects to the present cluster, and decides which of them need a write.
@@ -60,7 +59,7 @@ func (p *Plan) findScaled(items []*Item) map[kube.Ref]bool {
 }
 
 // fieldsOf returns the fields of an object, which may be nil.
-func fieldsOf(u *object) tree.Map {
+func fieldsOf(u *object) kube.Map {
 	if u == nil {
 		return nil
 	}
@@ -97,7 +96,7 @@ func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 				it.needs = append(it.needs, other)
 			}
 		}
-		if it.live == nil && tree.Map(it.want.Object).Get("spec.volumeClaimTemplates") != nil &&
+		if it.live == nil && kube.Map(it.want.Object).Get("spec.volumeClaimTemplates") != nil &&
 			!p.WholeNamespace() &&
 			!slices.ContainsFunc(it.needs, func(o *Item) bool { return o.hasType(claims) }) {
 			p.warnAbout(it, "its claims are not selected; those that are missing start with empty volumes")

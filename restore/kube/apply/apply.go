@@ -22,7 +22,6 @@ import (
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/diff"
-	"etcd-steward/restore/kube/internal/declared"
 )
 
 type object = unstructured.Unstructured
@@ -242,7 +241,7 @@ func (p *Plan) getLive(ctx context.Context, t kube.Type, ref kube.Ref) (*object,
 }
 
 func (p *Plan) differences(before, after *object) []diff.Field {
-	return diff.Fields(declared.Part(before), declared.Part(after), diff.Options{Secrets: p.ShowSecrets})
+	return diff.Fields(diff.DeclaredPart(before), diff.DeclaredPart(after), diff.Options{Secrets: p.ShowSecrets})
 }
 
 func (p *Plan) sameContent(a, b *object) bool { return len(p.differences(a, b)) == 0 }

@@ -10,9 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/kubetest"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // readItems returns what a backup alone decides.

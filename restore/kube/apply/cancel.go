@@ -12,8 +12,7 @@ import (
 
 	"etcd-steward/backup/revision"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/marks"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // An Etcd is where the API server is supposed to keep its objects.
@@ -57,7 +56,7 @@ func (d *Deletion) readUnmarked(ctx context.Context, etcd Etcd, ref kube.Ref,
 	if kv.ModRevision == 0 {
 		return kv, nil, fmt.Errorf("%s is gone, or this etcd is not the API server's", ref)
 	}
-	if value, err = marks.Remove(kv.Value, fieldsOf(d.item.stored).Texts("metadata.finalizers")); err != nil {
+	if value, err = kube.RemoveDeletionMarks(kv.Value, fieldsOf(d.item.stored).Texts("metadata.finalizers")); err != nil {
 		err = fmt.Errorf("%s %w", ref, err)
 	}
 	return kv, value, err

@@ -9,14 +9,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/diff"
-	"etcd-steward/restore/kube/internal/owners"
 )
 
 // mustMatch reports whether the user expects an existing object to have the content of the restore point.
 // An undo creates only what is missing, but that of a release or a namespace answers for all of it.
 func (p *Plan) mustMatch(it *Item) bool {
-	whole := it.release != nil || p.WholeNamespace() && it.fate != owners.Data
+	whole := it.release != nil || p.WholeNamespace() && it.fate != converge.OperatorData
 	return !it.ifMissing || p.Undo && whole
 }
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/kubetest"
 )
 
 // TestLastComparison has one property: what was asked for and is not in its state is named. TestLostWrites

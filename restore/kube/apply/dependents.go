@@ -9,19 +9,19 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // A relative is an object of the backup in the graph of owners.
 type relative struct {
 	uid        types.UID
 	controller *metav1.OwnerReference
-	fate       owners.Fate
+	fate       converge.Fate
 }
 
 func newRelative(ref kube.Ref, m metav1.Object) relative {
-	return relative{uid: m.GetUID(), controller: metav1.GetControllerOf(m), fate: owners.Of(ref, m)}
+	return relative{uid: m.GetUID(), controller: metav1.GetControllerOf(m), fate: converge.FateOf(ref, m)}
 }
 
 // A family has the objects that are deleted together with others.
@@ -190,7 +190,7 @@ func (p *planner) warnOfUnreadable(ctx context.Context, deleted, unreadable []*I
 
 // controllersOf returns an item's controller in the backup, the controller of that, and so on.
 func (p *planner) controllersOf(it *Item) (chain []metav1.OwnerReference) {
-	for next := it.controller; next != nil && len(chain) < owners.MaxDepth; {
+	for next := it.controller; next != nil && len(chain) < converge.MaxOwnerDepth; {
 		chain, next = append(chain, *next), p.relativeOf(next.UID).controller
 	}
 	return chain
@@ -205,7 +205,7 @@ func (p *planner) relativeOf(uid types.UID) relative {
 
 // requireBeforeOwners makes custom resources wait for their data. Their operator would generate it again.
 func (p *planner) requireBeforeOwners(it *Item) {
-	if !owners.HoldsData(it.Object) {
+	if !converge.HoldsData(it.Object) {
 		return
 	}
 	above := p.controllersOf(it)
@@ -213,7 +213,7 @@ func (p *planner) requireBeforeOwners(it *Item) {
 		above = append(above, it.stored.GetOwnerReferences()...)
 	}
 	for _, ref := range above {
-		if o := p.byUID[ref.UID]; o != nil && o.of.Custom && o.live == nil && !owners.HoldsData(o.Object) {
+		if o := p.byUID[ref.UID]; o != nil && o.of.Custom && o.live == nil && !converge.HoldsData(o.Object) {
 			o.needs = append(o.needs, it)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/prepare"
 )
 
 var dryRunAll = []string{metav1.DryRunAll}

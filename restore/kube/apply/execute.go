@@ -16,9 +16,8 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // How long API servers may take to serve a new CRD, and their admission to see another new object.
@@ -61,7 +60,7 @@ func (it *Item) stage() int {
 		len(prepare.Addresses(it.want)) < len(prepare.Addresses(it.stored)):
 		return 2*prepare.Stage(it.Object) + 1 // its new address could be one that another Service wants back
 	case it.of.Custom && !it.of.Namespaced &&
-		slices.ContainsFunc(it.needs, func(o *Item) bool { return owners.HoldsData(o.Object) }):
+		slices.ContainsFunc(it.needs, func(o *Item) bool { return converge.HoldsData(o.Object) }):
 		return 2*prepare.Stage(kube.Ref{Resource: claims.Resource}) + 1
 	}
 	return 2 * prepare.Stage(it.Object)

@@ -6,9 +6,9 @@ import (
 	"strconv"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/helm"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/helm"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // lookUpServed is lookUp in any version that the cluster serves. Every rejection counts as a denial.
@@ -61,7 +61,7 @@ func (p *planner) settleItem(it *Item, live *object) {
 	case p.Undo && it.Action == undecided && (live.GetUID() != it.uid || p.mustMatch(it)):
 		return // its content decides
 	case it.ifMissing, it.unreadable && !it.named && (omitted != "" ||
-		owners.Of(it.Object, live) == owners.Data || !p.Query.Selector.Matches(live.GetLabels())):
+		converge.FateOf(it.Object, live) == converge.OperatorData || !p.Query.Selector.Matches(live.GetLabels())):
 		it.decide(LeftOut, "exists, and was written after the restore point", p.Command("history", it.source))
 		it.Outcome = Exists
 	case it.Action == Blocked:
@@ -77,7 +77,7 @@ func (p *planner) settleItem(it *Item, live *object) {
 // update of its own object.
 func (p *Plan) keepExisting(it *Item) {
 	it.Notes, it.Outcome, it.Unvalidated = nil, Exists, false
-	if it.fate == owners.Data && it.live.GetUID() == it.uid && !p.mustMatch(it) {
+	if it.fate == converge.OperatorData && it.live.GetUID() == it.uid && !p.mustMatch(it) {
 		it.decide(LeftOut, "exists, and is kept up to date by "+it.controller.Kind+" "+it.controller.Name,
 			p.Command("history", it.source))
 		return

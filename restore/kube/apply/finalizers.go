@@ -3,8 +3,8 @@ package apply
 import (
 	"slices"
 
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/declared"
+	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // adjustFinalizers keeps those that were added later, unless the plan is forced: their controllers would skip
@@ -16,7 +16,7 @@ func (p *Plan) adjustFinalizers(it *Item) {
 	if it.ifMissing && (it.live.GetUID() != it.uid || !p.mustMatch(it)) {
 		it.want.SetFinalizers(it.live.GetFinalizers())
 	}
-	for _, name := range declared.Finalizers(it.live) {
+	for _, name := range diff.DeclaredFinalizers(it.live) {
 		if !p.Force && !slices.Contains(it.want.GetFinalizers(), name) {
 			it.want.SetFinalizers(append(it.want.GetFinalizers(), name))
 			it.addNotes("keeps the finalizer " + name + ", which --force-conflicts would remove")
@@ -26,9 +26,9 @@ func (p *Plan) adjustFinalizers(it *Item) {
 
 // overLive is prepare.Over with the declared finalizers of want.
 func overLive(want, live *object) *object {
-	out, wanted := prepare.Over(want, live), declared.Finalizers(want)
+	out, wanted := prepare.Over(want, live), diff.DeclaredFinalizers(want)
 	names := slices.DeleteFunc(live.GetFinalizers(), func(name string) bool {
-		return !declared.IsBuiltInFinalizer(name) && !slices.Contains(wanted, name)
+		return !diff.IsBuiltInFinalizer(name) && !slices.Contains(wanted, name)
 	})
 	for _, name := range wanted {
 		if !slices.Contains(names, name) {

@@ -16,11 +16,11 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/integration/lab"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/kubetest"
+	"etcd-steward/restore/kube/converge"
 )
 
 func noCommand(string, kube.Ref) string { return "" }
@@ -156,7 +156,7 @@ func TestWaitGivesControllersAMoment(t *testing.T) {
 		}
 		return old
 	})
-	open, err := p.Wait(t.Context(), time.Minute, func([]finding.Finding) {})
+	open, err := p.Wait(t.Context(), time.Minute, func([]converge.Finding) {})
 	if err != nil || len(open) != 1 || open[0].Message != "was overwritten by operator" {
 		t.Errorf("got %+v, %v", open, err)
 	}

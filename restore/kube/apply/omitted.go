@@ -10,13 +10,11 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/internal/owners"
 )
 
 func isLeftToOwner(it *Item) bool {
 	return it.Action == LeftOut && it.live == nil &&
-		(it.fate == owners.Recreated || it.fate == owners.Operated)
+		(it.fate == converge.Recreated || it.fate == converge.Operated)
 }
 
 // omitPodRecords leaves out the locks and network endpoints of pods that are replaced. Without their pod,
@@ -24,10 +22,10 @@ func isLeftToOwner(it *Item) bool {
 func (p *planner) omitPodRecords(context.Context) error {
 	for _, it := range p.With(undecided) {
 		refs, m := it.stored.GetOwnerReferences(), fieldsOf(it.stored)
-		record := it.of.Custom && !owners.HoldsData(it.Object) || it.Object.Is("coordination.k8s.io", "leases") ||
+		record := it.of.Custom && !converge.HoldsData(it.Object) || it.Object.Is("coordination.k8s.io", "leases") ||
 			it.Object.Is("", "configmaps") && m.Get("data") == nil && m.Get("binaryData") == nil
-		if record && it.replaced && !it.named && len(refs) == 1 && owners.KindOf(refs[0]).String() == "Pod" &&
-			p.relativeOf(refs[0].UID).fate != owners.Declared {
+		if record && it.replaced && !it.named && len(refs) == 1 && converge.OwnerKind(refs[0]).String() == "Pod" &&
+			p.relativeOf(refs[0].UID).fate != converge.Declared {
 			it.decide(LeftOut, "belonged to pod "+refs[0].Name+", which is not restored", p.Command("apply", it.source))
 		}
 	}
@@ -68,7 +66,7 @@ func (p *planner) judgeProspects(ctx context.Context, it *Item) error {
 			it.addNotes(name + " cannot be applied")
 			return nil
 		case owner != nil && !isLeftToOwner(owner),
-			owner != nil && it.fate == owners.Recreated && owner.fate == owners.Operated:
+			owner != nil && it.fate == converge.Recreated && owner.fate == converge.Operated:
 			it.expectFromOwner()
 			return nil
 		}
@@ -77,9 +75,9 @@ func (p *planner) judgeProspects(ctx context.Context, it *Item) error {
 			it.expectFromOwner()
 			return err
 		}
-		if fate := p.relativeOf(ref.UID).fate; fate != owners.Recreated && fate != owners.Operated {
+		if fate := p.relativeOf(ref.UID).fate; fate != converge.Recreated && fate != converge.Operated {
 			it.addNotes(name + " does not exist, and is not selected")
-			if p.WholeNamespace() && it.fate == owners.Recreated { // it has outlived its owner
+			if p.WholeNamespace() && it.fate == converge.Recreated { // it has outlived its owner
 				it.Next = ""
 			}
 			break
@@ -93,7 +91,7 @@ func (p *planner) judgeProspects(ctx context.Context, it *Item) error {
 // workload converges only with its pods.
 func (it *Item) expectFromOwner() {
 	switch {
-	case it.fate == owners.Operated:
+	case it.fate == converge.Operated:
 		it.Outcome = Awaited
 	case it.Object.Is("batch", "jobs"):
 		it.Routine = false
@@ -111,14 +109,14 @@ func (it *Item) noteSuccessor(now kube.Ref) {
 // has the rejections, by type and namespace.
 func (p *Plan) findPresent(ctx context.Context, items []*Item,
 ) (present map[kube.Ref]kube.Ref, unread map[kube.Ref]error, _ error) {
-	var gone, added []owners.Dependent
+	var gone, added []converge.Dependent
 	exists, unread := map[kube.Ref]bool{}, map[kube.Ref]error{}
 	for _, it := range items {
 		t, list := p.servedType(it), it.of.Ref(it.Object.Namespace, "")
 		see := func(m *metav1.PartialObjectMetadata) error {
 			ref := t.Ref(m.Namespace, m.Name)
 			if exists[ref] = !p.isDoomed(m); exists[ref] && p.index[ref] == nil && !p.owned[ref] {
-				added = append(added, owners.NewDependent(ref, t.Kind, m))
+				added = append(added, converge.NewDependent(ref, t.Kind, m))
 			}
 			return nil
 		}
@@ -137,7 +135,7 @@ func (p *Plan) findPresent(ctx context.Context, items []*Item,
 			gone = append(gone, it.descent)
 		}
 	}
-	present = owners.Successors(gone, added)
+	present = converge.Successors(gone, added)
 	for _, it := range items {
 		if exists[it.Object] {
 			present[it.Object] = it.Object
@@ -168,8 +166,8 @@ func (w *waiter) checkOmitted(ctx context.Context) (awaited bool, _ error) {
 		w.where(func(it *Item) bool { return it.Outcome == Exists && isLeftToOwner(it) }),
 		w.WithOutcome(Awaited, Recreated, Missing)))
 	for _, it := range w.WithOutcome(Awaited, Recreated, Missing) {
-		f := finding.Finding{
-			Check: converge.Check, State: finding.Failed, Component: finding.Controller, Object: it.Object,
+		f := converge.Finding{
+			Check: converge.Check, State: converge.Failed, Component: converge.Controller, Object: it.Object,
 			Reason: "Missing", Message: "is missing", Evidence: []string{it.Reason}, Next: it.Next,
 		}
 		switch now, found := present[it.Object]; {
@@ -178,9 +176,9 @@ func (w *waiter) checkOmitted(ctx context.Context) (awaited bool, _ error) {
 			it.noteSuccessor(now)
 			f = w.judgeRecreated(ctx, it, now)
 		case it.Outcome != Missing:
-			it.Outcome, f.State, f.Message = Awaited, finding.Waiting, "has not reappeared"
+			it.Outcome, f.State, f.Message = Awaited, converge.Waiting, "has not reappeared"
 			if err := unread[it.of.Ref(it.Object.Namespace, "")]; err != nil {
-				f.State, f.Message = finding.NotChecked, err.Error()
+				f.State, f.Message = converge.NotChecked, err.Error()
 			}
 		}
 		if f.State.Blocks() {
@@ -191,14 +189,14 @@ func (w *waiter) checkOmitted(ctx context.Context) (awaited bool, _ error) {
 }
 
 // judgeRecreated wants an operator's workload to converge, because that accounts for its pods.
-func (w *waiter) judgeRecreated(ctx context.Context, it *Item, ref kube.Ref) finding.Finding {
+func (w *waiter) judgeRecreated(ctx context.Context, it *Item, ref kube.Ref) converge.Finding {
 	if ref.Group != "apps" {
-		return finding.Finding{State: finding.OK}
+		return converge.Finding{State: converge.OK}
 	}
 	now, err := w.Client.Get(ctx, w.servedType(it), ref.Namespace, ref.Name)
 	if err != nil {
-		return finding.Finding{
-			Check: converge.Check, State: finding.Waiting, Component: finding.APIServer, Object: ref,
+		return converge.Finding{
+			Check: converge.Check, State: converge.Waiting, Component: converge.APIServer, Object: ref,
 			Message: err.Error(),
 		}
 	}

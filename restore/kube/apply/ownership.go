@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/prepare"
 )
 
 const notHandedBack = "its field managers and owners were not restored: "
@@ -161,7 +161,7 @@ func mergeOwners(present, found []metav1.OwnerReference) []metav1.OwnerReference
 	controls := func(o metav1.OwnerReference) bool { return o.Controller != nil && *o.Controller }
 	for _, ref := range found {
 		switch i := slices.IndexFunc(present, func(o metav1.OwnerReference) bool {
-			return o.Name == ref.Name && owners.KindOf(o) == owners.KindOf(ref)
+			return o.Name == ref.Name && converge.OwnerKind(o) == converge.OwnerKind(ref)
 		}); {
 		case i >= 0:
 			present[i].UID = ref.UID
@@ -174,7 +174,7 @@ func mergeOwners(present, found []metav1.OwnerReference) []metav1.OwnerReference
 
 // locateOwner returns the type and place of an item's owner. The type is zero if it is unknown.
 func (p *Plan) locateOwner(it *Item, ref metav1.OwnerReference) (kube.Type, kube.Ref) {
-	kind := owners.KindOf(ref)
+	kind := converge.OwnerKind(ref)
 	t, served := p.served.FindKind(kind.Group, kind.Kind)
 	if owner := p.byUID[ref.UID]; !served && owner != nil { // its CRD may come with this plan
 		t.Type = owner.of

@@ -15,10 +15,9 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/internal/declared"
-	"etcd-steward/restore/kube/internal/versions"
+	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // undecided is the action of an item that has not been compared with the cluster yet.
@@ -204,7 +203,7 @@ func (p *Plan) explainTerminating(ctx context.Context, namespace *object) error 
 
 // explainFinalizer refuses if an object has a finalizer that Kubernetes does not remove by itself.
 func (p *Plan) explainFinalizer(ref kube.Ref, u *object) error {
-	names := declared.Finalizers(u)
+	names := diff.DeclaredFinalizers(u)
 	if len(names) == 0 {
 		return nil
 	}
@@ -258,9 +257,9 @@ func (p *Plan) convertBuiltIn(it *Item, exists bool) {
 	var notes []string
 	var err error
 	if exists && it.hasType(definitions) { // only a new one must have a schema
-		err = versions.ToServed(it.want, t.Versions)
+		err = kube.ToServedVersion(it.want, t.Versions)
 	} else {
-		notes, err = versions.Convert(it.want, t.Versions)
+		notes, err = kube.ConvertVersion(it.want, t.Versions)
 	}
 	if err != nil {
 		it.decide(Blocked, err.Error(), p.Client.Kubectl("api-resources"))

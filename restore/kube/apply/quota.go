@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/wait"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
 )
 
 // writeAroundQuotas writes quotas after the objects that they could reject, since a namespace may have been
@@ -55,7 +55,7 @@ func lacksPods(it *Item, u *object) bool {
 	case "daemonsets.apps":
 		return m.Int("status.currentNumberScheduled") < m.Int("status.desiredNumberScheduled")
 	case "jobs.batch":
-		return !owners.Finished(u) && m.Int("status.active") < m.Int("spec.parallelism")
+		return !converge.Finished(u) && m.Int("status.active") < m.Int("spec.parallelism")
 	}
 	return false
 }

@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/prepare"
 )
 
 const retainPatch = `{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}`

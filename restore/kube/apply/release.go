@@ -12,7 +12,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/internal/helm"
+	"etcd-steward/restore/kube/helm"
 )
 
 // recordsByRelease returns Helm's readable records in the plan.

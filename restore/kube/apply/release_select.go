@@ -11,8 +11,8 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/internal/helm"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/helm"
 )
 
 // A storedRelease is a release as its records in the backup describe it.
@@ -141,7 +141,7 @@ func (p *planner) releaseOf(o *kube.Object, among []*storedRelease) *storedRelea
 	}
 	controlled := metav1.GetControllerOfNoCopy(meta) != nil
 	for _, r := range among {
-		own := !controlled || r.manifest == nil && owners.Of(o.Ref, meta) == owners.Data
+		own := !controlled || r.manifest == nil && converge.FateOf(o.Ref, meta) == converge.OperatorData
 		if own && r.marks == helm.ReleaseOf(o.Ref, meta) {
 			return r
 		}

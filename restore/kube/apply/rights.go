@@ -11,8 +11,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/prepare"
 )
 
 func accessTo(ref kube.Ref, verbs ...string) (all []api.Access) {
@@ -116,7 +115,7 @@ func (p *planner) grantedBy(ctx context.Context, it *Item) ([]api.Access, error)
 const maxGranted = 1000
 
 func expandRules(role *object, namespace string) (all []api.Access) {
-	for _, rule := range tree.Map(role.Object).Items("rules") {
+	for _, rule := range kube.Map(role.Object).Items("rules") {
 		names, verbs := rule.Texts("resourceNames"), rule.Texts("verbs")
 		if len(names) == 0 {
 			names = []string{""}

@@ -11,7 +11,6 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/tree"
 )
 
 // planRollouts decides on the deleted workloads whose pods were older than their template. A new workload
@@ -140,7 +139,7 @@ func isUpdated(podLabels map[string]string, set *Item) bool {
 
 func templateImages(it *Item) string { return imagesOf(fieldsOf(it.stored), "spec.template.spec") }
 
-func imagesOf(m tree.Map, spec string) string {
+func imagesOf(m kube.Map, spec string) string {
 	var images []string
 	for _, c := range m.Items(spec+".initContainers", spec+".containers") {
 		images = append(images, c.Text("image"))

@@ -11,9 +11,8 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/owners"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // An origin is what the backup says about an item. Only source and revision are known if it is unreadable.
@@ -21,7 +20,7 @@ type origin struct {
 	source               kube.Ref
 	revision, generation int64
 	relative
-	descent                            owners.Dependent
+	descent                            converge.Dependent
 	named, unreadable, finished, spent bool
 	// replaced reports that this incarnation is gone from the cluster.
 	replaced bool
@@ -122,7 +121,7 @@ func (p *planner) newItem(o *kube.Object, named bool) *Item {
 		return it
 	}
 	it.relative, it.generation = newRelative(o.Ref, meta), meta.Generation
-	it.descent = owners.NewDependent(it.Object, meta.Kind, meta)
+	it.descent = converge.NewDependent(it.Object, meta.Kind, meta)
 	stored, err := o.Decode()
 	if err != nil {
 		// The metadata may show that the object is not needed.
@@ -149,30 +148,30 @@ func (p *planner) newItem(o *kube.Object, named bool) *Item {
 
 // omitItem applies the rule of owners, and reports whether the item is left out.
 func (p *planner) omitItem(it *Item, stored *object) bool {
-	it.finished, it.spent = owners.Finished(stored), owners.Spent(stored)
+	it.finished, it.spent = converge.Finished(stored), converge.Spent(stored)
 	switch reason, ifNamed := prepare.Omit(stored); {
 	case reason == "":
 		// An operator may have renewed its certificate since.
-		renewable := it.fate == owners.Data && it.hasData()
+		renewable := it.fate == converge.OperatorData && it.hasData()
 		it.ifMissing = it.ifMissing || renewable && !it.named
 	case !ifNamed:
 		it.decide(LeftOut, reason, "")
 		it.Routine = !it.named
 	case it.named:
 		it.ifMissing = it.ifMissing || it.finished && !it.of.Custom
-	case it.finished && it.of.Custom && it.fate != owners.Operated: // see omitFinished
-	case it.fate == owners.Recreated && !it.spent && isPaused(p.byUID[it.controller.UID]):
+	case it.finished && it.of.Custom && it.fate != converge.Operated: // see omitFinished
+	case it.fate == converge.Recreated && !it.spent && isPaused(p.byUID[it.controller.UID]):
 		it.ifMissing = true
 	default:
 		it.decide(LeftOut, reason, p.Command("apply", it.source))
-		it.Routine = it.fate == owners.Recreated
+		it.Routine = it.fate == converge.Recreated
 	}
 	return it.Action == LeftOut
 }
 
 // isPaused reports whether an item, which may be nil, is a Deployment that creates no ReplicaSet.
 func isPaused(it *Item) bool {
-	return it != nil && it.want != nil && tree.Map(it.want.Object).Bool("spec.paused")
+	return it != nil && it.want != nil && kube.Map(it.want.Object).Bool("spec.paused")
 }
 
 // checkIntact fails unless an object is complete, and would be written where its key says. API servers ignore

@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/prepare"
 )
 
 var (

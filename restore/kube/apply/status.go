@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // finishedGate keeps the scheduler away from a finished pod.
@@ -40,7 +40,7 @@ func (p *planner) omitFinished(ctx context.Context) error {
 // cannot start before that.
 func (p *Plan) adjustStatus(it *Item) {
 	status, _ := it.stored.Object["status"].(map[string]any)
-	if len(status) == 0 || it.want.Object["status"] != nil || owners.HoldsData(it.Object) {
+	if len(status) == 0 || it.want.Object["status"] != nil || converge.HoldsData(it.Object) {
 		return
 	}
 	it.withStatus = (it.finished || it.of.Custom && p.KeepStatus) &&

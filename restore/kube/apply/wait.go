@@ -11,12 +11,9 @@ import (
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/diff"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/internal/owners"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/prepare"
 )
 
 const pollInterval, maxPollInterval = 250 * time.Millisecond, 4 * time.Second
@@ -25,8 +22,8 @@ const pollInterval, maxPollInterval = 250 * time.Millisecond, 4 * time.Second
 // returns what has not, and reports that to progress after every round. Unchanged objects count too: an
 // interrupted execution may have written them. So do the left-out objects that should reappear. The time
 // that Execute has waited is part of d, and so is a moment for controllers to answer before the last round.
-func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]finding.Finding)) (
-	[]finding.Finding, error,
+func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]converge.Finding)) (
+	[]converge.Finding, error,
 ) {
 	w := &waiter{Plan: p, env: converge.Env{Kubectl: p.Client.Kubectl, LateBinding: map[string]bool{}}}
 	classes := kube.Type{Group: "storage.k8s.io", Version: "v1", Resource: "storageclasses"}
@@ -49,7 +46,7 @@ func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]findin
 		if err != nil {
 			return w.open, err
 		}
-		finding.Sort(w.open)
+		converge.SortFindings(w.open)
 		switch over := len(w.pending) == 0 && !awaited || !time.Now().Before(deadline); {
 		case over && len(items) == len(all) && moment == 0:
 			for _, it := range p.WithOutcome(Awaited) {
@@ -84,22 +81,22 @@ type waiter struct {
 	env converge.Env
 
 	mu      sync.Mutex
-	open    []finding.Finding
+	open    []converge.Finding
 	pending []*Item // those for which waiting can help
 }
 
 func (w *waiter) checkItem(ctx context.Context, it *Item) error {
-	f := finding.Finding{
-		Check: converge.Check, State: finding.Failed, Component: finding.Controller, Object: it.Object,
+	f := converge.Finding{
+		Check: converge.Check, State: converge.Failed, Component: converge.Controller, Object: it.Object,
 	}
 	now, err := w.getLive(ctx, it.of, it.Object)
 	final, lost := true, w.lostFields(it, now, w.isAutoscaled(ctx, it, now))
 	it.Outcome, it.lost = "", err == nil && now == nil || len(lost) > 0
 	switch {
 	case err != nil:
-		f.State, f.Component, f.Message, final = finding.Waiting, finding.APIServer, err.Error(), false
+		f.State, f.Component, f.Message, final = converge.Waiting, converge.APIServer, err.Error(), false
 	case now == nil && fieldsOf(it.want).Get("spec.ttlSecondsAfterFinished") != nil,
-		now != nil && it.finished && owners.Finished(now):
+		now != nil && it.finished && converge.Finished(now):
 		return nil
 	case now == nil:
 		f.Reason, f.Message, f.Next = "Deleted", "was deleted again", w.Command("history", it.Object)
@@ -122,7 +119,7 @@ func (w *waiter) checkItem(ctx context.Context, it *Item) error {
 	return ctx.Err()
 }
 
-func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.Finding {
+func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) converge.Finding {
 	env := w.env
 	env.Resource = it.of.Resource
 	f := converge.Judge(now, env)
@@ -134,14 +131,14 @@ func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.F
 		}
 		return f
 	case prepare.TokenAccount(now) != "" && prepare.Text(now, "data.token") == "":
-		f.Component, f.Message = finding.ControllerManager, "has no token yet"
+		f.Component, f.Message = converge.ControllerManager, "has no token yet"
 	case it.hasType(snapshots) && it.Action == Created && fieldsOf(now).Get("status") != nil &&
 		!fieldsOf(now).Bool("status.readyToUse"):
-		f.Component = finding.Storage
+		f.Component = converge.Storage
 		f.Message = cmp.Or(prepare.Text(now, "status.error.message"), "is not ready to use")
 	case it.of.Custom && f.Message != "suspended" && fieldsOf(it.stored).Condition("Ready").True() &&
-		tree.Map(now.Object).Condition("Ready").Status == "":
-		f.Component, f.Message = finding.Controller, "was Ready in the backup; no controller has reported yet"
+		kube.Map(now.Object).Condition("Ready").Status == "":
+		f.Component, f.Message = converge.Controller, "was Ready in the backup; no controller has reported yet"
 	case it.statusDropped && f.Message != "suspended" && !fieldsOf(now).Condition("Ready").True() &&
 		!fieldsOf(now).Condition("Available").True():
 		it.Outcome = NotChecked
@@ -149,7 +146,7 @@ func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.F
 	default:
 		return f
 	}
-	f.State, f.Reason, f.Next = finding.Waiting, converge.NotObserved, env.Command("describe", it.Object)
+	f.State, f.Reason, f.Next = converge.Waiting, converge.NotObserved, env.Command("describe", it.Object)
 	return f
 }
 
@@ -157,19 +154,19 @@ func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.F
 const maxInspected = 200
 
 // blameDependents explains a workload by the worst of its pods, if the user can read them.
-func (w *waiter) blameDependents(ctx context.Context, f finding.Finding, owner *object) finding.Finding {
+func (w *waiter) blameDependents(ctx context.Context, f converge.Finding, owner *object) converge.Finding {
 	selector := prepare.PodSelector(owner)
 	if selector == "" || !converge.WaitsForDependents(f) {
 		return f
 	}
-	var pods []finding.Finding
+	var pods []converge.Finding
 	o := api.ListOptions{Namespace: owner.GetNamespace(), Labels: selector, Limit: maxInspected}
 	_, _ = w.Client.List(ctx, builtIn("", "Pod", true), o, func(pod *object) error {
 		pods = append(pods, converge.Judge(pod, w.env))
 		return nil
 	})
-	finding.Sort(pods)
-	if i := slices.IndexFunc(pods, func(pod finding.Finding) bool { return pod.State.Blocks() }); i >= 0 {
+	converge.SortFindings(pods)
+	if i := slices.IndexFunc(pods, func(pod converge.Finding) bool { return pod.State.Blocks() }); i >= 0 {
 		return converge.Blame(f, pods[i])
 	}
 	return f

@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/prepare"
 )
 
 const (

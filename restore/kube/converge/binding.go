@@ -5,7 +5,6 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/tree"
 )
 
 // A Binding is a volume with the claim that it is bound to.
@@ -17,7 +16,7 @@ type Binding struct {
 }
 
 // BindingOf returns the binding of a bound claim or volume, and zero for any other object.
-func BindingOf(ref kube.Ref, u tree.Map) Binding {
+func BindingOf(ref kube.Ref, u kube.Map) Binding {
 	if u.Text("status.phase") != "Bound" {
 		return Binding{}
 	}
@@ -25,7 +24,7 @@ func BindingOf(ref kube.Ref, u tree.Map) Binding {
 }
 
 // NamedBinding returns the binding that a claim or a volume names, in whatever phase it is.
-func NamedBinding(ref kube.Ref, u tree.Map) Binding {
+func NamedBinding(ref kube.Ref, u kube.Map) Binding {
 	volume := kube.Ref{Resource: "persistentvolumes", Name: u.Text("spec.volumeName")}
 	claim := kube.Ref{
 		Resource: "persistentvolumeclaims", Namespace: u.Text("spec.claimRef.namespace"),
@@ -44,7 +43,7 @@ func NamedBinding(ref kube.Ref, u tree.Map) Binding {
 func StoredBinding(o *kube.Object) Binding { return BindingOf(o.Ref, DecodeStorage(o)) }
 
 // DecodeStorage returns nil unless the object is a claim or a volume that can be decoded.
-func DecodeStorage(o *kube.Object) tree.Map {
+func DecodeStorage(o *kube.Object) kube.Map {
 	if o.Is("", "persistentvolumeclaims") || o.Is("", "persistentvolumes") {
 		if u, err := o.Decode(); err == nil {
 			return u.Object

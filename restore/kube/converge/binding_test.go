@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/restore/kube/kubetest"
+	"etcd-steward/integration/kubetest"
 )
 
 // TestVolumeEvidence: the finding about a deleted claim or volume begins with what becomes of the data.

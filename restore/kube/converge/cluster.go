@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
 )
 
 // remainingType matches a type in the message of the condition NamespaceContentRemaining.
@@ -17,25 +16,25 @@ var remainingType = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(` ([a-z][a-z0-9.-]*?)\.? has \d+ resource instances`)
 })
 
-func judgeNamespace(s subject) finding.Finding {
+func judgeNamespace(s subject) Finding {
 	if s.Text("metadata.deletionTimestamp") == "" {
 		return done("active")
 	}
 	if c := s.Condition("NamespaceDeletionDiscoveryFailure"); c.True() {
-		f := waiting(finding.Controller, c.Reason, "stuck in Terminating: an API is unavailable", c.Message)
+		f := waiting(Controller, c.Reason, "stuck in Terminating: an API is unavailable", c.Message)
 		f.Next = s.env.Command("get", kube.Ref{Resource: "apiservices"})
 		return f
 	}
 	f := judgeDeletion(s)
 	for _, name := range s.Texts("spec.finalizers") {
 		if name != "kubernetes" {
-			f.Component, f.Evidence = finding.Controller, append(f.Evidence, "finalizer "+name)
+			f.Component, f.Evidence = Controller, append(f.Evidence, "finalizer "+name)
 		}
 	}
 	if c := s.Condition("NamespaceFinalizersRemaining"); c.True() {
-		f.Component, f.Evidence = finding.Controller, append(f.Evidence, c.Message)
+		f.Component, f.Evidence = Controller, append(f.Evidence, c.Message)
 	}
-	if f.Component == finding.Controller {
+	if f.Component == Controller {
 		f.Reason, f.Message = "Finalizer", "stuck in Terminating until a finalizer is removed"
 	}
 	for _, name := range []string{"NamespaceDeletionContentFailure", "NamespaceContentRemaining"} {
@@ -56,15 +55,15 @@ func judgeNamespace(s subject) finding.Finding {
 	return f
 }
 
-func judgeAPIService(s subject) finding.Finding {
+func judgeAPIService(s subject) Finding {
 	c := s.Condition("Available")
 	switch {
 	case c.True():
 		return done("available")
 	case s.Text("spec.service.name") == "":
-		return waiting(finding.APIServer, "Unavailable", "the API is not available", c.String())
+		return waiting(APIServer, "Unavailable", "the API is not available", c.String())
 	}
-	f := waiting(finding.Controller, "Unavailable", "the aggregated API is not available", c.String())
+	f := waiting(Controller, "Unavailable", "the aggregated API is not available", c.String())
 	if c.Reason == "ServiceNotFound" {
 		f.Evidence = append(f.Evidence, "install its server again, or else remove the registration")
 		f = s.env.AdviseDeletion(f, s.ref)
@@ -72,20 +71,20 @@ func judgeAPIService(s subject) finding.Finding {
 	return f
 }
 
-func judgeCSR(s subject) finding.Finding {
+func judgeCSR(s subject) Finding {
 	signer, user := s.Text("spec.signerName"), s.Text("spec.username")
 	origin := "requested by " + user + " from " + signer
 	switch {
 	case s.Text("status.certificate") != "", s.Condition("Denied").True():
 		return done("decided")
 	case signer != "kubernetes.io/kube-apiserver-client-kubelet" && signer != "kubernetes.io/kubelet-serving":
-		return noted(finding.Controller, "Pending", "the certificate has not been issued", origin)
+		return noted(Controller, "Pending", "the certificate has not been issued", origin)
 	case s.Condition("Failed").True():
-		return noted(finding.Kubelet, "Rejected", "the signer has rejected the request", origin)
+		return noted(Kubelet, "Rejected", "the signer has rejected the request", origin)
 	case s.Condition("Approved").True():
-		return waiting(finding.ControllerManager, "NotSigned", "approved, but not signed", origin)
+		return waiting(ControllerManager, "NotSigned", "approved, but not signed", origin)
 	}
-	f := waiting(finding.Kubelet, "Pending", "a kubelet's certificate request awaits approval", origin)
+	f := waiting(Kubelet, "Pending", "a kubelet's certificate request awaits approval", origin)
 	// Approving a request for another name would give the requester that node's identity.
 	if r := parseRequest(s.Text("spec.request")); r != nil && r.Subject.CommonName == user {
 		names := r.DNSNames
@@ -110,7 +109,7 @@ func parseRequest(encoded string) *x509.CertificateRequest {
 	return r
 }
 
-func judgeClaim(s subject) finding.Finding {
+func judgeClaim(s subject) Finding {
 	phase, volume := s.Text("status.phase"), s.Text("spec.volumeName")
 	provisioner := s.Entry("metadata.annotations", "volume.kubernetes.io/storage-provisioner")
 	consumed := s.Entry("metadata.annotations", "volume.kubernetes.io/selected-node") != ""
@@ -118,39 +117,39 @@ func judgeClaim(s subject) finding.Finding {
 	case phase == "Bound":
 		return done("bound")
 	case phase == "Lost":
-		return failed(finding.Storage, "Lost", "volume "+volume+" is missing or bound to another claim")
+		return failed(Storage, "Lost", "volume "+volume+" is missing or bound to another claim")
 	case volume != "":
-		return waiting(finding.ControllerManager, "NotBound", "not bound to volume "+volume)
+		return waiting(ControllerManager, "NotBound", "not bound to volume "+volume)
 	case s.env.LateBinding[s.Text("spec.storageClassName")] && !consumed:
 		return done("binds when a pod uses it")
 	case provisioner != "":
-		return waiting(finding.Storage, "NotBound", provisioner+" has not provisioned a volume")
+		return waiting(Storage, "NotBound", provisioner+" has not provisioned a volume")
 	}
-	return waiting(finding.Storage, "NotBound", "not bound to a volume")
+	return waiting(Storage, "NotBound", "not bound to a volume")
 }
 
-func judgeVolume(s subject) finding.Finding {
+func judgeVolume(s subject) Finding {
 	switch phase := s.Text("status.phase"); phase {
 	case "Bound", "Available":
 		return done(strings.ToLower(phase))
 	case "Released":
-		return noted(finding.Storage, phase,
+		return noted(Storage, phase,
 			"claim "+s.Text("spec.claimRef.namespace")+"/"+s.Text("spec.claimRef.name")+" was deleted",
 			"reclaim policy "+s.Text("spec.persistentVolumeReclaimPolicy"))
 	case "Failed":
-		return failed(finding.Storage, "ReclaimFailed", "the volume cannot be reclaimed",
+		return failed(Storage, "ReclaimFailed", "the volume cannot be reclaimed",
 			s.Text("status.message"))
 	}
-	return waiting(finding.ControllerManager, NotObserved, "the volume has not been made available")
+	return waiting(ControllerManager, NotObserved, "the volume has not been made available")
 }
 
-func judgeAttachment(s subject) finding.Finding {
+func judgeAttachment(s subject) Finding {
 	if s.Bool("status.attached") {
 		return done("attached")
 	}
 	message := s.Text("spec.attacher") + " has not attached the volume to " + s.Text("spec.nodeName")
 	if cause := s.Text("status.attachError.message"); cause != "" {
-		return failed(finding.Storage, "NotAttached", message, cause)
+		return failed(Storage, "NotAttached", message, cause)
 	}
-	return waiting(finding.Storage, "NotAttached", message)
+	return waiting(Storage, "NotAttached", message)
 }

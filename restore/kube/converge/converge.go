@@ -1,6 +1,3 @@
-// Package converge judges whether an object has reached its specification, and names the component that it
-// waits for. It uses kstatus, with rules of its own where kstatus calls a broken object current or a resting
-// one unfinished. It reads no clock and does no I/O.
 package converge
 
 import (
@@ -16,8 +13,6 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
 )
 
 // The IDs of the checks.
@@ -64,22 +59,22 @@ func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
 
 // AdviseDeletion makes the deletion of an object the next command of a finding. If the backup has the object,
 // its absence would fail in turn, so the evidence says how to accept it.
-func (e Env) AdviseDeletion(f finding.Finding, ref kube.Ref) finding.Finding {
+func (e Env) AdviseDeletion(f Finding, ref kube.Ref) Finding {
 	f.Next = e.Command("delete", ref)
-	f.Evidence = append(f.Evidence, "after deleting it, "+finding.HowToAccept(ref))
+	f.Evidence = append(f.Evidence, "after deleting it, "+HowToAccept(ref))
 	return f
 }
 
 // A subject is an object that is being judged.
 type subject struct {
-	tree.Map
+	kube.Map
 	ref kube.Ref
 	env Env
 }
 
 type rule struct {
 	check string
-	judge func(subject) finding.Finding
+	judge func(subject) Finding
 }
 
 func ruleOf(group, resource string) (rule, bool) {
@@ -104,12 +99,12 @@ func ruleOf(group, resource string) (rule, bool) {
 	case "certificates.k8s.io/certificatesigningrequests":
 		return rule{CheckCSR, judgeCSR}, true
 	case "apiextensions.k8s.io/customresourcedefinitions":
-		return rule{Check, func(s subject) finding.Finding { return s.kstatus(finding.APIServer) }}, true
+		return rule{Check, func(s subject) Finding { return s.kstatus(APIServer) }}, true
 	}
 	if Custom(group) {
 		return rule{Check, judgeCustom}, true
 	}
-	return rule{Check, func(subject) finding.Finding { return done("exists") }}, false
+	return rule{Check, func(subject) Finding { return done("exists") }}, false
 }
 
 // Custom reports whether an API group is not one of Kubernetes' own.
@@ -132,7 +127,7 @@ func Judges(group, resource string) bool {
 }
 
 // Judge returns the state of an object. It does not change u.
-func Judge(u *unstructured.Unstructured, env Env) finding.Finding {
+func Judge(u *unstructured.Unstructured, env Env) Finding {
 	guess, _ := meta.UnsafeGuessKindToResource(u.GroupVersionKind())
 	s := subject{Map: u.Object, env: env, ref: kube.Ref{
 		Group: guess.Group, Resource: cmp.Or(env.Resource, guess.Resource),
@@ -144,10 +139,10 @@ func Judge(u *unstructured.Unstructured, env Env) finding.Finding {
 	}
 	f := r.judge(s)
 	f.Check, f.Object = r.check, s.ref
-	if f.Component == finding.Kubelet {
+	if f.Component == Kubelet {
 		f.Node = s.Text("spec.nodeName")
 	}
-	if f.State != finding.OK && f.Next == "" {
+	if f.State != OK && f.Next == "" {
 		f.Next = env.Command("describe", s.ref)
 	}
 	return f.Clean()
@@ -155,12 +150,12 @@ func Judge(u *unstructured.Unstructured, env Env) finding.Finding {
 
 // Blame attributes the finding of an owner to the component that holds up one of its dependents. An owner
 // that has a cause of its own is returned unchanged.
-func Blame(owner, dependent finding.Finding) finding.Finding {
+func Blame(owner, dependent Finding) Finding {
 	if !WaitsForDependents(owner) || !dependent.State.Blocks() {
 		return owner
 	}
-	if dependent.State == finding.Failed {
-		owner.State = finding.Failed
+	if dependent.State == Failed {
+		owner.State = Failed
 	}
 	owner.Component, owner.Reason, owner.Next = dependent.Component, dependent.Reason, dependent.Next
 	cause := dependent.Object.Type() + "/" + dependent.Object.Name + ": " + dependent.Message
@@ -169,34 +164,34 @@ func Blame(owner, dependent finding.Finding) finding.Finding {
 }
 
 // WaitsForDependents reports whether the state of the objects that f's object owns can explain f.
-func WaitsForDependents(f finding.Finding) bool {
+func WaitsForDependents(f Finding) bool {
 	return f.State.Blocks() && f.Reason != NotObserved && f.Reason != ReplicaFailure
 }
 
-func done(message string) finding.Finding {
-	return finding.Finding{State: finding.OK, Message: message}
+func done(message string) Finding {
+	return Finding{State: OK, Message: message}
 }
 
-func waiting(c finding.Component, reason, message string, evidence ...string) finding.Finding {
-	return finding.Finding{
-		State: finding.Waiting, Component: c, Reason: reason, Message: message, Evidence: evidence,
+func waiting(c Component, reason, message string, evidence ...string) Finding {
+	return Finding{
+		State: Waiting, Component: c, Reason: reason, Message: message, Evidence: evidence,
 	}
 }
 
-func failed(c finding.Component, reason, message string, evidence ...string) finding.Finding {
+func failed(c Component, reason, message string, evidence ...string) Finding {
 	f := waiting(c, reason, message, evidence...)
-	f.State = finding.Failed
+	f.State = Failed
 	return f
 }
 
-func noted(c finding.Component, reason, message string, evidence ...string) finding.Finding {
+func noted(c Component, reason, message string, evidence ...string) Finding {
 	f := waiting(c, reason, message, evidence...)
-	f.State = finding.Note
+	f.State = Note
 	return f
 }
 
 // kstatus returns the verdict of kstatus, attributed to c.
-func (s subject) kstatus(c finding.Component) finding.Finding {
+func (s subject) kstatus(c Component) Finding {
 	result, err := status.Compute(&unstructured.Unstructured{Object: s.Map})
 	if err != nil {
 		return failed(c, unreadable, "status cannot be interpreted", err.Error())
@@ -210,59 +205,59 @@ func (s subject) kstatus(c finding.Component) finding.Finding {
 		f.Evidence[0] = cmp.Or(result.Message, f.Reason)
 	}
 	if result.Status == status.FailedStatus {
-		f.State = finding.Failed
+		f.State = Failed
 	}
 	return f
 }
 
 const unreadable = "UnreadableStatus"
 
-func (s subject) unobserved(c finding.Component) (finding.Finding, bool) {
+func (s subject) unobserved(c Component) (Finding, bool) {
 	want, seen := s.Int("metadata.generation"), s.Int("status.observedGeneration")
 	if seen >= want {
-		return finding.Finding{}, false
+		return Finding{}, false
 	}
 	return waiting(c, NotObserved, "the controller has not seen the current specification",
 		fmt.Sprintf("generation %d, observedGeneration %d", want, seen)), true
 }
 
-func judgeDeletion(s subject) finding.Finding {
+func judgeDeletion(s subject) Finding {
 	finalizers := s.Texts("metadata.finalizers")
 	if len(finalizers) == 0 && s.ref.Type() == "pods" {
-		return waiting(finding.Kubelet, "Terminating", "the kubelet has not stopped the deleted pod")
+		return waiting(Kubelet, "Terminating", "the kubelet has not stopped the deleted pod")
 	}
-	f := waiting(finding.ControllerManager, "Terminating", "deletion has not finished")
+	f := waiting(ControllerManager, "Terminating", "deletion has not finished")
 	if w := s.env.VolumeWarning(BindingOf(s.ref, s.Map), func(r kube.Ref) bool { return r == s.ref }); w != "" {
 		f.Evidence = []string{w}
 	}
 	for _, name := range finalizers {
 		f.Evidence = append(f.Evidence, "finalizer "+name)
 		if name != "orphan" && name != "foregroundDeletion" && !strings.Contains(name, "kubernetes.io/") {
-			f.Component = finding.Controller
+			f.Component = Controller
 		}
 	}
 	return f
 }
 
-func judgeCustom(s subject) finding.Finding {
+func judgeCustom(s subject) Finding {
 	if s.Bool("spec.suspend") || s.Bool("spec.paused") {
 		return done("suspended")
 	}
 	if _, counted := s.Get("status.observedGeneration").(int64); counted {
-		if f, lags := s.unobserved(finding.Controller); lags {
+		if f, lags := s.unobserved(Controller); lags {
 			return f
 		}
 	}
 	// Some controllers keep a string in observedGeneration, which kstatus rejects.
 	s.Map = maps.Clone(s.Map)
 	s.Map["status"] = map[string]any{"conditions": s.Get("status.conditions")}
-	f := s.kstatus(finding.Controller)
+	f := s.kstatus(Controller)
 	available := s.Condition("Available")
 	switch {
 	case f.Reason == unreadable:
 		return done("exists; its conditions follow no convention")
-	case f.State == finding.OK && available.Status == "False" && !s.Condition("Ready").True():
-		return waiting(finding.Controller, available.Reason, "not available", available.String())
+	case f.State == OK && available.Status == "False" && !s.Condition("Ready").True():
+		return waiting(Controller, available.Reason, "not available", available.String())
 	}
 	return f
 }

@@ -9,8 +9,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"etcd-steward/restore/kube/kubetest"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/integration/kubetest"
+	"etcd-steward/restore/kube"
 )
 
 //go:embed testdata/objects.yaml
@@ -18,7 +18,7 @@ var objects string
 
 func TestJudge(t *testing.T) {
 	for _, u := range kubetest.Parse(objects) {
-		o, before := tree.Map(u.Object), u.DeepCopy()
+		o, before := kube.Map(u.Object), u.DeepCopy()
 		t.Run(u.GetKind()+" "+o.Text("test.name"), func(t *testing.T) {
 			f := Judge(u, Env{LateBinding: map[string]bool{"late": true}})
 			got := strings.TrimSpace(fmt.Sprintf("%s %s", f.State, f.Component))

@@ -6,14 +6,12 @@ import (
 	"strings"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
 )
 
-func judgeWorkload(s subject) finding.Finding {
+func judgeWorkload(s subject) Finding {
 	want, have, ready := s.replicas()
 	counts := fmt.Sprintf("pods: %d wanted, %d created, %d ready", want, have, ready)
-	if f, lags := s.unobserved(finding.ControllerManager); lags {
+	if f, lags := s.unobserved(ControllerManager); lags {
 		f.Evidence = append(f.Evidence, counts)
 		return f
 	}
@@ -22,7 +20,7 @@ func judgeWorkload(s subject) finding.Finding {
 	}
 	misplaced := s.Int("status.numberMisscheduled")
 	if want == 0 && misplaced > 0 {
-		f := waiting(finding.Kubelet, NoNodes, "none of its nodes can run pods",
+		f := waiting(Kubelet, NoNodes, "none of its nodes can run pods",
 			fmt.Sprintf("desiredNumberScheduled 0, numberMisscheduled %d", misplaced))
 		f.Next = s.env.Command("get", kube.Ref{Resource: "nodes"})
 		return f
@@ -32,23 +30,23 @@ func judgeWorkload(s subject) finding.Finding {
 	case s.Bool("spec.paused"):
 		// A paused rollout keeps its surge, and a Deployment that was created paused has no pods.
 		if ready < min(want, have) {
-			f = waiting(finding.Workload, "LessReady", counts)
+			f = waiting(Workload, "LessReady", counts)
 		}
 	case s.ref.Resource == "replicationcontrollers", s.ref.Resource == "replicasets",
 		s.Text("spec.updateStrategy.type") == "OnDelete":
 		// These never update their pods, so only the numbers count.
 		if have != want || ready < want {
-			f = waiting(finding.Workload, "LessReady", counts)
+			f = waiting(Workload, "LessReady", counts)
 		}
 	default:
-		f = s.kstatus(finding.Workload)
+		f = s.kstatus(Workload)
 		f.Message = counts
 	}
-	if f.State == finding.Waiting && (have != want || ready >= want) {
-		f.Component = finding.ControllerManager
+	if f.State == Waiting && (have != want || ready >= want) {
+		f.Component = ControllerManager
 	}
-	if f.State == finding.OK && misplaced > 0 {
-		return noted(finding.Workload, "Misscheduled", "some pods are on nodes that no longer qualify",
+	if f.State == OK && misplaced > 0 {
+		return noted(Workload, "Misscheduled", "some pods are on nodes that no longer qualify",
 			counts, fmt.Sprintf("numberMisscheduled %d", misplaced))
 	}
 	return f
@@ -79,34 +77,34 @@ func (e Env) ListWebhooks() string {
 		kube.Ref{Resource: "validatingwebhookconfigurations,mutatingwebhookconfigurations"})
 }
 
-func judgeReplicaFailure(s subject, c tree.Condition) finding.Finding {
-	f := failed(finding.Workload, ReplicaFailure, "the API server rejects its pods", c.String())
+func judgeReplicaFailure(s subject, c kube.Condition) Finding {
+	f := failed(Workload, ReplicaFailure, "the API server rejects its pods", c.String())
 	if name := FailedWebhook(c.Message); name != "" {
-		f.Component, f.Next = finding.Webhook, s.env.ListWebhooks()
+		f.Component, f.Next = Webhook, s.env.ListWebhooks()
 		f.Message = "its pods are rejected because webhook " + name + " does not answer"
 	}
 	return f
 }
 
-func judgeJob(s subject) finding.Finding {
+func judgeJob(s subject) Finding {
 	pods := s.Int("status.active") + s.Int("status.succeeded") + s.Int("status.failed")
 	switch c := s.Condition("Failed"); {
 	case c.True():
-		return failed(finding.Workload, "JobFailed", "the job has failed", c.String())
+		return failed(Workload, "JobFailed", "the job has failed", c.String())
 	case s.Condition("Complete").True():
 		return done("completed")
 	case s.Bool("spec.suspend"), s.Get("spec.parallelism") == int64(0):
 		return done("suspended")
 	case s.Text("status.startTime") == "":
-		return waiting(finding.ControllerManager, NotObserved, "the job has not been started")
+		return waiting(ControllerManager, NotObserved, "the job has not been started")
 	case pods == 0:
 		// A Job has no ReplicaFailure condition. Only its events say why pods are rejected.
-		return waiting(finding.ControllerManager, "NoPods", "the job has no pods")
+		return waiting(ControllerManager, "NoPods", "the job has no pods")
 	}
 	return done("running")
 }
 
-func judgePod(s subject) finding.Finding {
+func judgePod(s subject) Finding {
 	phase, node, ready := s.Text("status.phase"), s.Text("spec.nodeName"), s.Condition("Ready")
 	switch {
 	case phase == "Succeeded":
@@ -114,7 +112,7 @@ func judgePod(s subject) finding.Finding {
 	case phase == "Failed" && s.Controller() != nil:
 		return done("ended; its controller decides on a replacement")
 	case phase == "Failed":
-		return failed(finding.Workload, "PodFailed", "the pod has failed and has no controller to replace it",
+		return failed(Workload, "PodFailed", "the pod has failed and has no controller to replace it",
 			s.Text("status.reason"), s.Text("status.message"))
 	case node == "":
 		return judgeUnscheduled(s)
@@ -129,16 +127,16 @@ func judgePod(s subject) finding.Finding {
 	}
 	switch {
 	case phase != "Running":
-		return waiting(finding.Kubelet, "NotStarted", "the kubelet of "+node+" has not started the pod")
+		return waiting(Kubelet, "NotStarted", "the kubelet of "+node+" has not started the pod")
 	case s.Controller().Text("kind") == "Job", s.Text("spec.restartPolicy") == "Never" && anyEnded(s):
 		// The steps of a batch pod end one by one, and it is not ready from then on.
 		return done("running")
 	case s.Condition("ContainersReady").True() && len(s.Items("spec.readinessGates")) == 0:
 		// The controller manager does this to the pods of a silent node. Only the kubelet undoes it.
-		return waiting(finding.Kubelet, "NotReady", "the kubelet of "+node+" has not reported readiness",
+		return waiting(Kubelet, "NotReady", "the kubelet of "+node+" has not reported readiness",
 			ready.String(), "ContainersReady=True")
 	}
-	return waiting(finding.Workload, "NotReady", "running, but not ready", ready.String())
+	return waiting(Workload, "NotReady", "running, but not ready", ready.String())
 }
 
 func anyEnded(s subject) bool {
@@ -150,35 +148,35 @@ func anyEnded(s subject) bool {
 	return false
 }
 
-func judgeUnscheduled(s subject) finding.Finding {
+func judgeUnscheduled(s subject) Finding {
 	c := s.Condition("PodScheduled")
 	switch {
 	case len(s.Items("spec.schedulingGates")) > 0:
 		return done("held by a scheduling gate")
 	case c.Status == "False" && c.Reason != "SchedulingGated":
-		return failed(finding.Scheduler, "FailedScheduling", "the scheduler found no node for the pod",
+		return failed(Scheduler, "FailedScheduling", "the scheduler found no node for the pod",
 			"FailedScheduling: "+c.Message)
 	}
 	name := cmp.Or(s.Text("spec.schedulerName"), "default-scheduler")
-	return waiting(finding.Scheduler, NotScheduled, name+" has not seen the pod",
+	return waiting(Scheduler, NotScheduled, name+" has not seen the pod",
 		"Pending with no node and no conditions")
 }
 
 // judgeContainer gives all stages of a retry loop the same reason, so that two moments can be compared.
-func judgeContainer(s subject, c tree.Map) (finding.Finding, bool) {
+func judgeContainer(s subject, c kube.Map) (Finding, bool) {
 	name, reason := c.Text("name"), c.Text("state.waiting.reason")
 	detail, restarts := c.Text("state.waiting.message"), c.Int("restartCount")
 	switch {
 	case reason == Crashing, restarts > 0 && c.Int("state.terminated.exitCode") != 0:
-		f := failed(finding.Workload, Crashing, "container "+name+" keeps crashing",
+		f := failed(Workload, Crashing, "container "+name+" keeps crashing",
 			fmt.Sprintf("restart count %d", restarts), detail)
 		f.Next = s.env.Command("logs", s.ref, "-c", name, "--previous")
 		return f, true
 	case strings.Contains(reason, "Image"):
-		return failed(finding.Workload, "ImagePullBackOff",
+		return failed(Workload, "ImagePullBackOff",
 			"the image of container "+name+" cannot be pulled", detail), true
 	case strings.HasSuffix(reason, "Error"):
-		return failed(finding.Workload, reason, "container "+name+" cannot be started", detail), true
+		return failed(Workload, reason, "container "+name+" cannot be started", detail), true
 	}
-	return finding.Finding{}, false
+	return Finding{}, false
 }

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
 	"etcd-steward/restore/kube"
 )
@@ -88,7 +88,7 @@ func (c *Comparison) Summary() *Summary {
 func (c *Comparison) Stored(ctx context.Context, before, after *kube.Reader) error {
 	never := func(_, _ *revision.KeyValue) bool { return false } // equal objects are counted too
 	p := &pipeline{options: c.Options, report: func(d *Object) error { return c.record(after, d) }}
-	for pair, err := range keys.Diff(before.Keys(ctx, before.Range(c.Query)),
+	for pair, err := range query.Diff(before.Keys(ctx, before.Range(c.Query)),
 		after.Keys(ctx, after.Range(c.Query)), never) {
 		if err != nil {
 			return err

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/kubetest"
 )
 
 // document returns the object "a" in the namespace "shop". Kinds without a group are of the core group.
@@ -204,16 +204,16 @@ func TestHistory(t *testing.T) {
 			"fieldsV1: {f:spec: {f:hostname: {}}}}]"
 	)
 	s := kubetest.New()
-	put := func(manager string, second int, rest string) keys.Change {
+	put := func(manager string, second int, rest string) query.Change {
 		value := kubetest.Value(kubetest.Parse(document("Pod", fmt.Sprintf(owner, manager, second), rest))[0])
-		return keys.Change{KeyValue: s.Put(key, value)}
+		return query.Change{KeyValue: s.Put(key, value)}
 	}
-	remove := func() keys.Change {
+	remove := func() query.Change {
 		s.Delete(key)
-		return keys.Change{Deleted: true, KeyValue: revision.KeyValue{Key: []byte(key)}}
+		return query.Change{Deleted: true, KeyValue: revision.KeyValue{Key: []byte(key)}}
 	}
 	h := NewHistory(kube.NewReader(kube.Options{}), nil, Options{})
-	expect := func(c keys.Change, want string) {
+	expect := func(c query.Change, want string) {
 		t.Helper()
 		got, v := "", h.Add(c)
 		if clear(c.KeyValue.Value); v != nil { // a change is valid until the next one
@@ -228,7 +228,7 @@ func TestHistory(t *testing.T) {
 	expect(put("edit", 1, "spec: {hostname: b, subdomain: s}"),
 		`changed (by edit) spec.hostname: "a" -> "b" spec.subdomain: (none) -> "s"`)
 	expect(put("edit", 2, "spec: {hostname: b}"), `changed (by edit) spec.subdomain: "s" -> (none)`)
-	expect(keys.Change{KeyValue: s.Put(key, []byte("k8s\x00\n"))},
+	expect(query.Change{KeyValue: s.Put(key, []byte("k8s\x00\n"))},
 		"unreadable note: malformed: truncated or invalid protobuf")
 	expect(remove(), "deleted")
 	expect(put("helm", 3, ""), "recreated (by helm)")

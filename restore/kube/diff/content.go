@@ -4,8 +4,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // isGenerated reports whether Kubernetes itself writes an object, or the object is nil. The objects of
@@ -15,7 +15,7 @@ func isGenerated(o *kube.Object) bool {
 		return true
 	}
 	if !o.Is("", "endpoints") {
-		return owners.Of(o.Ref, metaOf(o)) == owners.Recreated
+		return converge.FateOf(o.Ref, metaOf(o)) == converge.Recreated
 	}
 	u, err := o.Decode()
 	if err != nil {

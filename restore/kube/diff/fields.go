@@ -1,8 +1,3 @@
-// Package diff compares Kubernetes objects: two versions of one object field by field, two states of a
-// cluster object by object, and the versions of an object in the change log.
-//
-// By default it reports what somebody has declared, not what Kubernetes maintains by itself. No result holds
-// the value of a Secret unless Options.Secrets is set. Its inputs are never modified.
 package diff
 
 import (

@@ -6,11 +6,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/internal/declared"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // The changes in a history, beside Changed and Unreadable.
@@ -50,7 +49,7 @@ func NewHistory(r *kube.Reader, predecessor *kube.Object, o Options) *History {
 }
 
 // Add returns the version that the next change makes; nil if the options leave out all its differences.
-func (h *History) Add(c keys.Change) *Version {
+func (h *History) Add(c query.Change) *Version {
 	now, ok := h.reader.Object(c.KeyValue)
 	if !ok {
 		return nil
@@ -88,7 +87,7 @@ func isEdit(before, after *kube.Object) bool {
 	a, errA := before.Decode()
 	b, errB := after.Decode()
 	return errA == nil && errB == nil && b.GetDeletionTimestamp() == nil && prepare.OmitRef(after.Ref) == "" &&
-		len(Fields(declared.Part(a), declared.Part(b), Options{})) > 0
+		len(Fields(DeclaredPart(a), DeclaredPart(b), Options{})) > 0
 }
 
 // describeFirst returns a version without a predecessor, with all its fields.

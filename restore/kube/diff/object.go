@@ -14,7 +14,6 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/internal/versions"
 )
 
 // A Change is what has happened to an object.
@@ -95,7 +94,7 @@ func (c *comparer) compareObjects(a, b *kube.Object) *Object {
 	if err := cmp.Or(errA, errB); err != nil {
 		d.Change, d.Note = Unreadable, err.Error()
 	} else {
-		converted = versions.ToServed(before, []string{after.GroupVersionKind().Version}) == nil
+		converted = kube.ToServedVersion(before, []string{after.GroupVersionKind().Version}) == nil
 		if c.Content {
 			before, after = declaredContent(before), declaredContent(after)
 		}
@@ -192,7 +191,7 @@ func caveatOf(a, b *kube.Object, differ, converted bool) string {
 
 // decodeObject is Object.Decode without the parts that the options leave out, which take most of the time.
 func (c *comparer) decodeObject(o *kube.Object) (*unstructured.Unstructured, error) {
-	if c.Metadata || isServed(o) || versions.HasLateStatus(o.Group, o.Resource) {
+	if c.Metadata || isServed(o) || kube.HasLateStatus(o.Group, o.Resource) {
 		return o.Decode()
 	}
 	value, err := o.Typed()

@@ -20,7 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/backup/damage"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -60,8 +60,8 @@ type Result struct {
 // Run returns an error of package damage if the server does not serve the stored objects. That error names no
 // object.
 func Run(ctx context.Context, o Options) (Result, error) {
-	source := func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
-		return keys.Live(ctx, o.KV, r, int64(o.Revision))
+	source := func(ctx context.Context, r query.Range) iter.Seq2[revision.KeyValue, error] {
+		return query.Live(ctx, o.KV, r, int64(o.Revision))
 	}
 	reader, err := kube.Open(ctx, source, kube.Options{Prefix: o.Prefix, Keys: o.Keys})
 	switch {

@@ -9,7 +9,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 // CheckRestore is the check that the cluster was restored, and to the point that it is compared with.
@@ -53,9 +53,9 @@ func (r Restore) IsPointOf(s repo.Successor) bool {
 }
 
 // judgeRestore judges the records. unrestored reports that the API servers are below the bump.
-func (r Restore) judgeRestore(unrestored bool) finding.Finding {
-	f := finding.Finding{
-		Check: CheckRestore, State: finding.Failed, Component: finding.Etcd,
+func (r Restore) judgeRestore(unrestored bool) converge.Finding {
+	f := converge.Finding{
+		Check: CheckRestore, State: converge.Failed, Component: converge.Etcd,
 		Next: hint.F("{steward restore status}").String(),
 		Evidence: []string{"after etcdutl or `restore survivor --in-place`, describe the restore with " +
 			"--restored-at, --bump-revision and the flags of its restore point"},
@@ -71,11 +71,11 @@ func (r Restore) judgeRestore(unrestored bool) finding.Finding {
 		f.Message = fmt.Sprintf("the restored etcd is not in use: no API server has reached revision %d",
 			r.NewRevision)
 	case r.Time.IsZero():
-		f.State, f.Next = finding.NotChecked, hint.F("{steward backup list}").String()
+		f.State, f.Next = converge.NotChecked, hint.F("{steward backup list}").String()
 		f.Message = fmt.Sprintf("no restore of this cluster is recorded; it is compared with revision %d",
 			r.Revision)
 	default:
-		f.State, f.Evidence, f.Next = finding.OK, nil, ""
+		f.State, f.Evidence, f.Next = converge.OK, nil, ""
 		f.Message = fmt.Sprintf("restored to revision %d at %s", r.Revision, term.Time(r.Time))
 	}
 	return f

@@ -11,22 +11,21 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/endpoint"
-	"etcd-steward/restore/kube/keyring"
+	"etcd-steward/internal/probe"
+	"etcd-steward/restore/kube"
 )
 
 // An Etcd is the running etcd cluster, which is asked for single keys and never for values.
 type Etcd struct {
 	ID object.ClusterID
 
-	access    endpoint.Access
+	access    probe.EndpointAccess
 	endpoints []string // one that has answered comes first
 }
 
 // FindEtcd returns the cluster of the first endpoint that answers.
-func FindEtcd(ctx context.Context, access endpoint.Access, endpoints []string) (*Etcd, error) {
+func FindEtcd(ctx context.Context, access probe.EndpointAccess, endpoints []string) (*Etcd, error) {
 	e, err := &Etcd{access: access}, errors.New("no endpoints configured")
 	for i, url := range endpoints {
 		var res *pb.RangeResponse
@@ -39,7 +38,7 @@ func FindEtcd(ctx context.Context, access endpoint.Access, endpoints []string) (
 	return nil, err
 }
 
-// Read is a servers.Etcd.
+// Read is a EtcdReader.
 func (e *Etcd) Read(ctx context.Context, key string) (modified, current int64, err error) {
 	for _, url := range e.endpoints {
 		var res *pb.RangeResponse
@@ -68,7 +67,7 @@ func (e *Etcd) askMember(ctx context.Context, url, key string) (res *pb.RangeRes
 	defer func() { _ = conn.Close() }()
 	token, err := e.access.Token(ctx, conn)
 	if err == nil {
-		res, err = pb.NewKVClient(conn).Range(endpoint.WithToken(ctx, token),
+		res, err = pb.NewKVClient(conn).Range(probe.WithToken(ctx, token),
 			&pb.RangeRequest{Key: []byte(key), KeysOnly: true})
 	}
 	if err != nil {
@@ -79,13 +78,13 @@ func (e *Etcd) askMember(ctx context.Context, url, key string) (res *pb.RangeRes
 
 // AccountKeys returns the files of --service-account-key-file from the last node kit before a time that has
 // any. It returns none if there is no such kit.
-func AccountKeys(ctx context.Context, stored kits.Kits, ids []age.Identity, before time.Time,
+func AccountKeys(ctx context.Context, stored kit.Store, ids []age.Identity, before time.Time,
 ) (files [][]byte, err error) {
 	all, err := stored.All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(all, func(a, b *kits.Kit) int { return b.Time().Compare(a.Time()) })
+	slices.SortStableFunc(all, func(a, b *kit.Manifest) int { return b.Time().Compare(a.Time()) })
 	tried := map[string]bool{}
 	for _, listed := range all {
 		if listed.Time().After(before) || tried[listed.Host] || !stored.Trusts(listed.Host) {
@@ -93,7 +92,7 @@ func AccountKeys(ctx context.Context, stored kits.Kits, ids []age.Identity, befo
 		}
 		tried[listed.Host] = true
 		var content *kit.Kit
-		if content, err = keyring.ReadKit(ctx, stored, listed, ids); err != nil {
+		if content, err = kube.ReadSignedKit(ctx, stored, listed, ids); err != nil {
 			return nil, err
 		}
 		for _, use := range content.Uses {

@@ -1,8 +1,3 @@
-// Package verify decides whether a restored Kubernetes cluster has reconciled.
-//
-// It checks in rounds: the API servers, the objects, and the vital signs of controllers and nodes. A cluster
-// is reconciled only if every check has positive evidence in the same round. Nothing is written to a cluster
-// before it has proved to be the one of the backup.
 package verify
 
 import (
@@ -18,15 +13,11 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/install"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/internal/moved"
-	"etcd-steward/restore/kube/verify/drift"
-	"etcd-steward/restore/kube/verify/inventory"
-	"etcd-steward/restore/kube/verify/servers"
+	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/vitals"
-	"etcd-steward/restore/move"
 )
 
 // Options say what is verified.
@@ -35,18 +26,18 @@ type Options struct {
 	Backup  *kube.Reader
 	Scratch string // the directory for temporary files
 	Restore Restore
-	Etcd    servers.Etcd // nil if etcd cannot be reached
-	// APIServers are the Addresses of servers.Options.
+	Etcd    EtcdReader // nil if etcd cannot be reached
+	// APIServers are the Addresses of ServerOptions.
 	APIServers []string
-	Accepted   drift.Accepted
+	Accepted   Accepted
 	// Map is the resolved map of a restore onto other addresses; nil for any other.
-	Map *move.Map
+	Map *install.AddressMap
 	// PodCanary and AccountKeys are those of vitals.Options.
 	PodCanary   string
 	AccountKeys [][]byte
 	// Wait is the time after which no further round begins.
 	Wait time.Duration
-	// Command is that of drift.Options.
+	// Command is that of DriftOptions.
 	Command func(arguments string) string
 	// Progress is called after every round. Its error ends the check.
 	Progress func(*Result) error
@@ -54,30 +45,30 @@ type Options struct {
 
 // A Result is the outcome of a round.
 type Result struct {
-	Reconciled bool              `json:"reconciled"`
-	Round      int               `json:"round"`
-	Seconds    float64           `json:"seconds"`
-	Restore    Restore           `json:"restore"`
-	APIServers []servers.Status  `json:"api_servers,omitempty"`
-	Objects    drift.Counts      `json:"objects"`
-	Kinds      []vitals.Kind     `json:"kinds,omitempty"`
-	Nodes      []vitals.Node     `json:"nodes,omitempty"`
-	Pods       vitals.Pods       `json:"pods"`
-	Findings   []finding.Finding `json:"findings"`
+	Reconciled bool               `json:"reconciled"`
+	Round      int                `json:"round"`
+	Seconds    float64            `json:"seconds"`
+	Restore    Restore            `json:"restore"`
+	APIServers []ServerStatus     `json:"api_servers,omitempty"`
+	Objects    DriftCounts        `json:"objects"`
+	Kinds      []vitals.Kind      `json:"kinds,omitempty"`
+	Nodes      []vitals.Node      `json:"nodes,omitempty"`
+	Pods       vitals.Pods        `json:"pods"`
+	Findings   []converge.Finding `json:"findings"`
 }
 
 // A checker is the state that one round leaves to the next.
 type checker struct {
 	Options
-	servers  *servers.Checker
-	comparer *drift.Comparer
+	servers  *ServerChecker
+	comparer *DriftComparer
 	monitor  *vitals.Monitor // nil until an API server is reliable
-	moved    *moved.Site     // nil without a map
+	moved    *MovedSite      // nil without a map
 	unread   string          // see kube.Reader.Unread
 
 	// The last comparison of objects, and when the next one is due.
-	counts   drift.Counts
-	compared []finding.Finding
+	counts   DriftCounts
+	compared []converge.Finding
 	due      time.Time
 }
 
@@ -100,18 +91,18 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	backup, err := inventory.Take(ctx, o.Backup, o.Scratch)
+	backup, err := TakeInventory(ctx, o.Backup, o.Scratch)
 	if err != nil {
 		return nil, err
 	}
 	r := o.Restore
 	c := &checker{
 		Options: o, unread: unread, moved: site,
-		servers: servers.New(servers.Options{
+		servers: NewServerChecker(ServerOptions{
 			Client: o.Client.WithoutRetries(), Backup: backup, Etcd: o.Etcd, Revision: r.Revision,
 			NewRevision: r.NewRevision, Restored: r.Time, Addresses: o.APIServers,
 		}),
-		comparer: drift.New(drift.Options{
+		comparer: NewDriftComparer(DriftOptions{
 			Client: o.Client, Backup: backup, Revision: r.Revision, NewRevision: r.NewRevision,
 			Restored: r.Time, Accepted: o.Accepted, Ignore: vitals.IsCanary, Command: o.Command,
 		}),
@@ -119,8 +110,8 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 	last, err = c.runRounds(ctx)
 	if c.monitor != nil {
 		if left := c.monitor.Close(ctx); left != nil && err == nil {
-			last.Findings = append(last.Findings, finding.Finding{
-				Check: "canary-left", State: finding.Note, Component: finding.APIServer,
+			last.Findings = append(last.Findings, converge.Finding{
+				Check: "canary-left", State: converge.Note, Component: converge.APIServer,
 				Message: left.Error(), Next: fail.HintOf(left),
 			}.Clean())
 		} else if left != nil {
@@ -150,9 +141,9 @@ func (c *checker) runRounds(ctx context.Context) (last *Result, err error) {
 		for i, f := range r.Findings {
 			r.Findings[i] = f.Clean()
 		}
-		finding.Sort(r.Findings)
+		converge.SortFindings(r.Findings)
 		r.Round, r.Seconds = round, time.Since(start).Round(time.Millisecond).Seconds()
-		r.Reconciled = len(finding.Blocking(r.Findings)) == 0
+		r.Reconciled = len(converge.Blocking(r.Findings)) == 0
 		// Types are listed one after the other, so a single round can see half of a change.
 		settled := last != nil && isSettled(last.Findings) && isSettled(r.Findings)
 		if err := c.Progress(r); err != nil || r.Reconciled || settled || !time.Now().Before(end) {
@@ -175,16 +166,16 @@ func pauseAfter(elapsed, round time.Duration) time.Duration {
 }
 
 // isSettled reports whether waiting cannot change the verdict, nor add to it.
-func isSettled(all []finding.Finding) bool {
+func isSettled(all []converge.Finding) bool {
 	settled := true
-	for _, f := range finding.Blocking(all) {
+	for _, f := range converge.Blocking(all) {
 		switch {
-		case f.State == finding.NotChecked:
-		case f.State != finding.Failed:
+		case f.State == converge.NotChecked:
+		case f.State != converge.Failed:
 			settled = false
-		case f.Check == CheckRestore, f.Check == drift.CheckHistory:
+		case f.Check == CheckRestore, f.Check == CheckHistory:
 			return true
-		case !slices.Contains([]string{drift.CheckMissing, drift.CheckChanged, drift.CheckNotServed},
+		case !slices.Contains([]string{CheckMissing, CheckChanged, CheckNotServed},
 			f.Check):
 			settled = false
 		}
@@ -197,8 +188,8 @@ func (c *checker) checkOnce(ctx context.Context, end time.Time) (*Result, error)
 	if final {
 		return nil, cause
 	}
-	r := &Result{Restore: c.Restore, Findings: []finding.Finding{c.Restore.judgeRestore(false)}}
-	if r.Findings[0].State == finding.Failed {
+	r := &Result{Restore: c.Restore, Findings: []converge.Finding{c.Restore.judgeRestore(false)}}
+	if r.Findings[0].State == converge.Failed {
 		return r, nil // everything else would follow from it
 	}
 	s := c.servers.Check(ctx)
@@ -208,8 +199,8 @@ func (c *checker) checkOnce(ctx context.Context, end time.Time) (*Result, error)
 		types, cause = c.Client.Types(ctx)
 	}
 	if types == nil {
-		f := finding.Finding{
-			Check: CheckPostponed, State: finding.Waiting, Component: finding.APIServer,
+		f := converge.Finding{
+			Check: CheckPostponed, State: converge.Waiting, Component: converge.APIServer,
 			Message: "objects, controllers and nodes are checked once the API is ready and fresh",
 		}
 		if s.Reliable {
@@ -229,8 +220,8 @@ func (c *checker) checkOnce(ctx context.Context, end time.Time) (*Result, error)
 	}
 	r.Objects, r.Findings = c.counts, append(r.Findings, c.compared...)
 	if c.unread != "" {
-		r.Findings = append(r.Findings, finding.Finding{
-			Check: drift.CheckNotServed, State: finding.Note, Component: finding.APIServer, Message: c.unread,
+		r.Findings = append(r.Findings, converge.Finding{
+			Check: CheckNotServed, State: converge.Note, Component: converge.APIServer, Message: c.unread,
 		})
 	}
 	return r, nil

@@ -6,8 +6,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/verify/drift"
+	"etcd-steward/restore/kube/converge"
 )
 
 func TestChooseRecord(t *testing.T) {
@@ -36,16 +35,16 @@ func TestChooseRecord(t *testing.T) {
 }
 
 func TestWaitEndsOnlyIfNothingCanChange(t *testing.T) {
-	lost := finding.Finding{Check: drift.CheckMissing, State: finding.Failed}
-	dead := finding.Finding{Check: "scheduler-lease", State: finding.Failed}
+	lost := converge.Finding{Check: CheckMissing, State: converge.Failed}
+	dead := converge.Finding{Check: "scheduler-lease", State: converge.Failed}
 	for i, c := range []struct {
-		all  []finding.Finding
+		all  []converge.Finding
 		want bool
 	}{
-		{[]finding.Finding{lost, {State: finding.NotChecked}, {State: finding.OK}}, true},
-		{[]finding.Finding{lost, {State: finding.Waiting}}, false},
-		{[]finding.Finding{lost, dead}, false},
-		{[]finding.Finding{dead, {Check: CheckRestore, State: finding.Failed}}, true},
+		{[]converge.Finding{lost, {State: converge.NotChecked}, {State: converge.OK}}, true},
+		{[]converge.Finding{lost, {State: converge.Waiting}}, false},
+		{[]converge.Finding{lost, dead}, false},
+		{[]converge.Finding{dead, {Check: CheckRestore, State: converge.Failed}}, true},
 	} {
 		if isSettled(c.all) != c.want {
 			t.Errorf("case %d: want %v", i, c.want)

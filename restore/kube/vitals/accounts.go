@@ -18,8 +18,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -47,7 +46,7 @@ func mayHoldToken(o *kube.Object) bool {
 }
 
 // keepToken keeps the newest tokens. Older ones can be signed with a key that was retired on purpose.
-func keepToken(tokens []token, ref kube.Ref, created int64, secret tree.Map) []token {
+func keepToken(tokens []token, ref kube.Ref, created int64, secret kube.Map) []token {
 	value, _ := base64.StdEncoding.DecodeString(secret.Text("data.token"))
 	if secret.Text("type") != "kubernetes.io/service-account-token" ||
 		len(value) > maxTokenSize || strings.Count(string(value), ".") != 2 ||
@@ -61,30 +60,30 @@ func keepToken(tokens []token, ref kube.Ref, created int64, secret tree.Map) []t
 
 // checkAccounts checks that tokens from before the restore still work. With another key, every object looks
 // healthy while every pod is locked out of the API.
-func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (findings []finding.Finding) {
-	ask := func(check func(*api.Client) finding.Finding) {
-		var answers []finding.Finding
+func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (findings []converge.Finding) {
+	ask := func(check func(*api.Client) converge.Finding) {
+		var answers []converge.Finding
 		for _, server := range servers {
 			f := check(server)
-			if f.State == finding.Failed {
+			if f.State == converge.Failed {
 				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy,
 					hint.F("a node kit has the old key: {steward restore kit --host HOST --to DIR}").String())
 				f.Next = hint.F("{steward backup kit --list}").String()
 			}
 			answers = append(answers, f)
 		}
-		finding.Sort(answers)
+		converge.SortFindings(answers)
 		findings = append(findings, answers[0])
 	}
 	if len(m.tokens) > 0 {
-		ask(func(server *api.Client) finding.Finding { return m.reviewTokens(ctx, server) })
+		ask(func(server *api.Client) converge.Finding { return m.reviewTokens(ctx, server) })
 	}
 	if ids := keyIDs(m.options.AccountKeys); len(ids) > 0 {
-		ask(func(server *api.Client) finding.Finding { return m.compareKeys(ctx, server, ids) })
+		ask(func(server *api.Client) converge.Finding { return m.compareKeys(ctx, server, ids) })
 	}
 	if len(findings) == 0 {
-		return []finding.Finding{{
-			Check: checkAccountKey, State: finding.Note, Component: finding.Key,
+		return []converge.Finding{{
+			Check: checkAccountKey, State: converge.Note, Component: converge.EncryptionKey,
 			Message:  "a changed service account key cannot be ruled out",
 			Evidence: []string{"the backup has no readable token Secret or node kit with the key"},
 		}}
@@ -92,12 +91,12 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 	return findings
 }
 
-func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.Finding {
+func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) converge.Finding {
 	t := kube.Type{
 		Group: "authentication.k8s.io", Version: "v1", Kind: "TokenReview", Resource: "tokenreviews",
 	}
-	f := finding.Finding{
-		Check: checkToken, State: finding.Note, Component: finding.Key,
+	f := converge.Finding{
+		Check: checkToken, State: converge.Note, Component: converge.EncryptionKey,
 		Message: "the tokens of the backup have been revoked, and say nothing about the key",
 	}
 	for _, token := range m.tokens {
@@ -107,14 +106,14 @@ func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.
 		if err != nil {
 			return m.unanswered(checkToken, "create "+t.String(), err)
 		}
-		answer := tree.Map(review.Object)
+		answer := kube.Map(review.Object)
 		if answer.Bool("status.authenticated") {
-			return passed(checkToken, finding.Key, "a service account token of the backup is accepted")
+			return passed(checkToken, converge.EncryptionKey, "a service account token of the backup is accepted")
 		}
 		reason := strings.ReplaceAll(answer.Text("status.error"), token.value, "(token)")
 		f.Evidence = append(f.Evidence, token.secret.String()+": "+reason)
 		if !isRevocation(reason) && !isWithdrawn(ctx, server, token) {
-			f.State = finding.Failed
+			f.State = converge.Failed
 			f.Message = "the tokens of the backup are rejected: the service account key has changed"
 		}
 	}
@@ -154,7 +153,7 @@ func keyIDs(files [][]byte) (ids []string) {
 	return slices.Compact(ids)
 }
 
-func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []string) finding.Finding {
+func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []string) converge.Finding {
 	type key struct{ Kid string }
 	var published struct{ Keys []key }
 	body, err := server.Raw(ctx, jwksPath)
@@ -164,19 +163,19 @@ func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []str
 	if err != nil {
 		f := m.unanswered(checkAccountKey, "get "+jwksPath, err)
 		if apierrors.IsNotFound(err) { // the issuer is not an HTTPS URL
-			f.State, f.Message, f.Next = finding.Note, "the API server does not publish its keys", ""
+			f.State, f.Message, f.Next = converge.Note, "the API server does not publish its keys", ""
 		}
 		return f
 	}
-	f := passed(checkAccountKey, finding.Key, "the service account keys of the node kit are accepted")
+	f := passed(checkAccountKey, converge.EncryptionKey, "the service account keys of the node kit are accepted")
 	for _, id := range ids {
 		if !slices.Contains(published.Keys, key{id}) {
 			f.Evidence = append(f.Evidence, "key "+id+" of the node kit is not in "+jwksPath)
-			f.State, f.Message = finding.Note, "some service account keys of the node kit have been retired"
+			f.State, f.Message = converge.Note, "some service account keys of the node kit have been retired"
 		}
 	}
 	if len(f.Evidence) == len(ids) {
-		f.State, f.Message = finding.Failed, "the service account key has changed, which locks pods out"
+		f.State, f.Message = converge.Failed, "the service account key has changed, which locks pods out"
 	}
 	return f
 }

@@ -11,8 +11,7 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -34,7 +33,7 @@ var wayToOldCA = hint.F("to get the old CA back, find the last node kit from bef
 // authorities are the CAs in those two ConfigMaps. A list is empty if its ConfigMap is missing.
 type authorities struct{ root, join []*x509.Certificate }
 
-func (a *authorities) addConfigMap(ref kube.Ref, o tree.Map) {
+func (a *authorities) addConfigMap(ref kube.Ref, o kube.Map) {
 	if ref == rootCA {
 		a.root, _ = cert.ParseCertsPEM([]byte(o.Entry("data", "ca.crt")))
 		return
@@ -72,12 +71,12 @@ func (m *Monitor) readBackedUpAuthorities(ctx context.Context) error {
 }
 
 // checkAuthorities checks that the nodes from before the restore can connect, and that new ones can join.
-func (m *Monitor) checkAuthorities(ctx context.Context, nodes []Node) []finding.Finding {
+func (m *Monitor) checkAuthorities(ctx context.Context, nodes []Node) []converge.Finding {
 	if len(m.backedUp.root)+len(m.backedUp.join) == 0 {
 		return nil
 	}
 	var live authorities
-	var addresses []finding.Finding
+	var addresses []converge.Finding
 	for _, ref := range []kube.Ref{rootCA, clusterInfo} {
 		o, err := m.options.Client.Get(ctx, kube.Builtin(ref.Resource), ref.Namespace, ref.Name)
 		switch {
@@ -85,18 +84,18 @@ func (m *Monitor) checkAuthorities(ctx context.Context, nodes []Node) []finding.
 			live.addConfigMap(ref, o.Object)
 			addresses = append(addresses, m.cluster.judgeJoinAddress(o.Object)...)
 		case !apierrors.IsNotFound(err):
-			return []finding.Finding{m.unanswered(checkAuthority, "get "+ref.String(), err)}
+			return []converge.Finding{m.unanswered(checkAuthority, "get "+ref.String(), err)}
 		}
 	}
 	return append(judgeAuthorities(m.backedUp, live, nodes), addresses...)
 }
 
-func judgeAuthorities(backup, live authorities, nodes []Node) (findings []finding.Finding) {
+func judgeAuthorities(backup, live authorities, nodes []Node) (findings []converge.Finding) {
 	changed := disjoint(backup.root, live.root)
 	if changed {
 		// A CA may have been replaced on purpose. Then the heartbeats show that the nodes have it.
-		f := finding.Finding{
-			Check: checkAuthority, State: finding.Note, Component: finding.Key, Object: rootCA,
+		f := converge.Finding{
+			Check: checkAuthority, State: converge.Note, Component: converge.EncryptionKey, Object: rootCA,
 			Message: "the cluster has another CA than in the backup, which locks old nodes and kubeconfigs out",
 		}
 		for _, n := range nodes {
@@ -114,13 +113,13 @@ func judgeAuthorities(backup, live authorities, nodes []Node) (findings []findin
 	if !disjoint(live.join, live.root) {
 		return findings
 	}
-	f := finding.Finding{
-		Check: checkJoin, State: finding.Failed, Component: finding.Key, Object: clusterInfo,
+	f := converge.Finding{
+		Check: checkJoin, State: converge.Failed, Component: converge.EncryptionKey, Object: clusterInfo,
 		Message: "no node can join: it has another CA than the cluster",
 		Evidence: []string{
 			wayToOldCA,
 			"to keep the new one, write this ConfigMap again with the command below; then " +
-				finding.HowToAccept(clusterInfo),
+				converge.HowToAccept(clusterInfo),
 		},
 		Next: hint.F("{kubeadm init phase bootstrap-token}").String(),
 	}

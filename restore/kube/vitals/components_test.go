@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 func TestPulse(t *testing.T) {
@@ -19,17 +19,17 @@ func TestPulse(t *testing.T) {
 		name     string
 		revision int
 		readings []reading
-		want     finding.State
+		want     converge.State
 	}{
-		{"seen once", bump + 1, []reading{{0, 1}}, finding.Waiting},
-		{"moves", bump + 1, []reading{{0, 1}, {2, 2}, {3, 2}}, finding.OK},
-		{"holder's clock steps back", bump + 1, []reading{{0, 2}, {2, 1}}, finding.OK},
-		{"moves below the bump", bump, []reading{{0, 1}, {2, 2}}, finding.Waiting},
-		{"moved a while ago", bump + 1, []reading{{0, 1}, {2, 2}, {13, 2}}, finding.Waiting},
-		{"moved long ago", bump + 1, []reading{{0, 1}, {2, 2}, {60, 2}}, finding.Failed},
-		{"moved at some time", bump + 1, []reading{{0, 1}, {300, 2}}, finding.Waiting},
-		{"slow rounds", bump + 1, []reading{{0, 1}, {60, 2}, {120, 3}}, finding.OK},
-		{"predecessor's lease", 1, []reading{{0, 1}, {19, 1}}, finding.Waiting},
+		{"seen once", bump + 1, []reading{{0, 1}}, converge.Waiting},
+		{"moves", bump + 1, []reading{{0, 1}, {2, 2}, {3, 2}}, converge.OK},
+		{"holder's clock steps back", bump + 1, []reading{{0, 2}, {2, 1}}, converge.OK},
+		{"moves below the bump", bump, []reading{{0, 1}, {2, 2}}, converge.Waiting},
+		{"moved a while ago", bump + 1, []reading{{0, 1}, {2, 2}, {13, 2}}, converge.Waiting},
+		{"moved long ago", bump + 1, []reading{{0, 1}, {2, 2}, {60, 2}}, converge.Failed},
+		{"moved at some time", bump + 1, []reading{{0, 1}, {300, 2}}, converge.Waiting},
+		{"slow rounds", bump + 1, []reading{{0, 1}, {60, 2}, {120, 3}}, converge.OK},
+		{"predecessor's lease", 1, []reading{{0, 1}, {19, 1}}, converge.Waiting},
 	} {
 		c, ref := restored(nil, nil), leaseRef("a", "b")
 		for _, r := range tc.readings {
@@ -44,18 +44,18 @@ func TestPulse(t *testing.T) {
 
 func TestWithoutLeaderElection(t *testing.T) {
 	c, ref := restored(nil, nil), leaseRef("kube-system", "kube-scheduler")
-	expect := func(when string, canary, want finding.State) {
-		if f := c.judgeLeader(finding.Scheduler, canary); f.State != want {
+	expect := func(when string, canary, want converge.State) {
+		if f := c.judgeLeader(converge.Scheduler, canary); f.State != want {
 			t.Errorf("%s: got %+v, want %s", when, f, want)
 		}
 	}
-	expect("no lease and no canary", "", finding.NotChecked)
-	expect("canary unanswered", finding.Waiting, finding.Waiting)
-	expect("canary answered", finding.OK, finding.OK)
+	expect("no lease and no canary", "", converge.NotChecked)
+	expect("canary unanswered", converge.Waiting, converge.Waiting)
+	expect("canary answered", converge.OK, converge.OK)
 	c.backup.add(&item{ref: ref})
-	expect("lease removed by the restore", "", finding.Waiting)
+	expect("lease removed by the restore", "", converge.Waiting)
 	c.observeLease(ref, lease(bump+1, 1))
-	expect("died after the canary", finding.OK, finding.Waiting)
+	expect("died after the canary", converge.OK, converge.Waiting)
 }
 
 func TestDuplicateNodes(t *testing.T) {
@@ -112,8 +112,8 @@ func TestKubeletDisagrees(t *testing.T) {
 }
 
 func TestKubeletIsAskedAgain(t *testing.T) {
-	for failures, want := range []finding.State{
-		finding.Waiting, finding.Waiting, finding.Waiting, finding.Note,
+	for failures, want := range []converge.State{
+		converge.Waiting, converge.Waiting, converge.Waiting, converge.Note,
 	} {
 		c := restored(nil, nil)
 		elapse(c, "")
@@ -135,7 +135,7 @@ func TestBackupDoesNotExcuseAllNodes(t *testing.T) {
 	down := list{node("n1", "Unknown", "")}
 	c := restored(down, down)
 	elapse(c, "n1")
-	if got := finding.Blocking(c.judge(nil, nil).Findings); len(got) != 1 || got[0].Check != checkHeartbeat {
+	if got := converge.Blocking(c.judge(nil, nil).Findings); len(got) != 1 || got[0].Check != checkHeartbeat {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -148,13 +148,13 @@ func TestFirewalledKubeletsAreNotAllAsked(t *testing.T) {
 	c := restored(nil, nodes)
 	elapse(c, "")
 	clear(c.kubelets)
-	if len(finding.Blocking(c.judge(nil, nil).Findings)) != 1 {
+	if len(converge.Blocking(c.judge(nil, nil).Findings)) != 1 {
 		t.Error("kubelets that have not been asked must block")
 	}
 	for i := range parallelKubelets {
 		c.observeKubelet(fmt.Sprint("n", i), nil, nil, io.EOF)
 	}
-	if f := c.summarizeKubelets()[0]; f.State != finding.Note || !strings.Contains(f.Message, "5,000 nodes") {
+	if f := c.summarizeKubelets()[0]; f.State != converge.Note || !strings.Contains(f.Message, "5,000 nodes") {
 		t.Errorf("got %+v", f)
 	}
 }
@@ -181,14 +181,14 @@ endpoints: [{addresses: [10.0.0.1], conditions: {ready: ` + ready + `}}]`}
 		hook     string
 		others   list
 		onMaster bool
-		want     finding.State
+		want     converge.State
 	}{
-		{byService, service("true"), false, finding.OK},
-		{byService, service("false"), false, finding.Waiting},
-		{byService, nil, false, finding.Failed},
-		{byService + ", failurePolicy: Ignore", nil, false, finding.Note},
-		{byURL, nil, true, finding.Failed},
-		{byURL, nil, false, finding.NotChecked},
+		{byService, service("true"), false, converge.OK},
+		{byService, service("false"), false, converge.Waiting},
+		{byService, nil, false, converge.Failed},
+		{byService + ", failurePolicy: Ignore", nil, false, converge.Note},
+		{byURL, nil, true, converge.Failed},
+		{byURL, nil, false, converge.NotChecked},
 	} {
 		all := append(tc.others, object("admissionregistration.k8s.io/v1 MutatingWebhookConfiguration",
 			"w", "",

@@ -8,8 +8,6 @@ import (
 
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
 )
 
 // The names of the types that checks refer to.
@@ -65,7 +63,7 @@ type item struct {
 	// recurring reports that the owner keeps making objects like this one, as a CronJob does.
 	recurring bool
 	// fault is nil if the object has converged. Otherwise, changed is the last time that it made progress.
-	fault   *finding.Finding
+	fault   *converge.Finding
 	changed time.Time
 	// facts depend on the type.
 	facts any
@@ -92,7 +90,7 @@ type (
 )
 
 // factReader returns the function that extracts the facts of a type, or nil if no check needs any.
-func factReader(typ string) func(tree.Map) any {
+func factReader(typ string) func(kube.Map) any {
 	switch typ {
 	case typePods:
 		return readPod
@@ -105,13 +103,13 @@ func factReader(typ string) func(tree.Map) any {
 	case typeSlices:
 		return readSlice
 	case typeServices:
-		return func(o tree.Map) any { return externalName(o.Text("spec.externalName")) }
+		return func(o kube.Map) any { return externalName(o.Text("spec.externalName")) }
 	case typeClasses:
-		return func(o tree.Map) any {
+		return func(o kube.Map) any {
 			return lateBinding(o.Text("volumeBindingMode") == "WaitForFirstConsumer")
 		}
 	case typeDaemonSets:
-		return func(o tree.Map) any { return nodeCount(o.Int("status.desiredNumberScheduled")) }
+		return func(o kube.Map) any { return nodeCount(o.Int("status.desiredNumberScheduled")) }
 	}
 	return nil
 }
@@ -121,7 +119,7 @@ func isTracked(ref kube.Ref) bool {
 }
 
 func summarize(ref kube.Ref, u *unstructured.Unstructured, env converge.Env) *item {
-	o := tree.Map(u.Object)
+	o := kube.Map(u.Object)
 	owner := o.Controller()
 	it := &item{
 		ref: ref, kind: u.GetKind(), uid: string(u.GetUID()), version: u.GetResourceVersion(),
@@ -135,14 +133,14 @@ func summarize(ref kube.Ref, u *unstructured.Unstructured, env converge.Env) *it
 	}
 	if converge.Judges(ref.Group, ref.Resource) {
 		env.Resource = ref.Resource
-		if f := converge.Judge(u, env); f.State != finding.OK {
+		if f := converge.Judge(u, env); f.State != converge.OK {
 			it.fault, it.changed = &f, lastChange(ref, o)
 		}
 	}
 	return it
 }
 
-func lastChange(ref kube.Ref, o tree.Map) time.Time {
+func lastChange(ref kube.Ref, o kube.Map) time.Time {
 	last := later(o.Time("metadata.creationTimestamp"), o.Time("metadata.deletionTimestamp"))
 	for _, entry := range o.Items("metadata.managedFields") {
 		if entry.Text("subresource") != "status" {
@@ -165,7 +163,7 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-func readPod(o tree.Map) any {
+func readPod(o kube.Map) any {
 	const looping = 3 // restarts
 	p := podFacts{
 		node:    o.Text("spec.nodeName"),

@@ -6,12 +6,12 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/converge"
 )
 
 // joinClusters returns what cluster-info tells a node that joins. Another ConfigMap yields nothing.
-func joinClusters(configMap tree.Map) map[string]*clientcmdapi.Cluster {
+func joinClusters(configMap kube.Map) map[string]*clientcmdapi.Cluster {
 	config, err := clientcmd.Load([]byte(configMap.Entry("data", "kubeconfig")))
 	if err != nil {
 		return nil
@@ -22,7 +22,7 @@ func joinClusters(configMap tree.Map) map[string]*clientcmdapi.Cluster {
 // judgeJoinAddress finds an address in cluster-info that a master had in the backup, and that no node has
 // now. A silent node has its own finding. Nothing is dialled, since the verification may run where that
 // address is not routed, so the address of a load balancer is not judged.
-func (c *cluster) judgeJoinAddress(configMap tree.Map) (findings []finding.Finding) {
+func (c *cluster) judgeJoinAddress(configMap kube.Map) (findings []converge.Finding) {
 	if c.unread[typeNodes] || c.accepted != nil && c.accepted(clusterInfo) {
 		return nil
 	}
@@ -35,12 +35,12 @@ func (c *cluster) judgeJoinAddress(configMap tree.Map) (findings []finding.Findi
 		if !c.backup.hasNodeAt(host) || c.live.hasNodeAt(host) {
 			continue
 		}
-		findings = append(findings, finding.Finding{
-			Check: checkJoin, State: finding.Failed, Component: finding.APIServer, Object: clusterInfo,
+		findings = append(findings, converge.Finding{
+			Check: checkJoin, State: converge.Failed, Component: converge.APIServer, Object: clusterInfo,
 			Message: "a node that joins would dial " + host + ", where no master runs",
 			Evidence: []string{
 				"if the API has moved, change its address here, and in kubeadm-config and kube-proxy of kube-system",
-				"then " + finding.HowToAccept(clusterInfo),
+				"then " + converge.HowToAccept(clusterInfo),
 			},
 			Next: c.env.Kubectl("-n", clusterInfo.Namespace, "edit", "configmap", clusterInfo.Name),
 		})

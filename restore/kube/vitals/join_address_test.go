@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/tree"
 )
 
 func TestJoinAddress(t *testing.T) {
@@ -30,7 +29,7 @@ func TestJoinAddress(t *testing.T) {
 		cl.env.Kubectl = func(...string) string { return "kubectl" }
 		elapse(cl, c.dead)
 		kubeconfig := "clusters: [{name: '', cluster: {server: 'https://" + c.server + ":6443'}}]"
-		info := tree.Map{"data": map[string]any{"kubeconfig": kubeconfig}}
+		info := kube.Map{"data": map[string]any{"kubeconfig": kubeconfig}}
 		got := brief(cl.judgeJoinAddress(info))
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

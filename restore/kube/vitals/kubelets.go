@@ -17,7 +17,7 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -195,15 +195,15 @@ func parseKubeletPods(body []byte) (map[string]string, error) {
 }
 
 // judgeKubelet completes the row of a node, and returns a finding if its kubelet disagrees with the API.
-func (c *cluster) judgeKubelet(node *item, row *Node) []finding.Finding {
+func (c *cluster) judgeKubelet(node *item, row *Node) []converge.Finding {
 	v := c.kubelets[node.ref.Name]
 	row.Inspected = v != nil && v.err == nil
 	if !v.differs() {
 		return nil
 	}
 	row.Orphans = len(v.orphans)
-	f := finding.Finding{
-		Check: checkKubeletPods, State: finding.Waiting, Component: finding.Kubelet, Object: node.ref,
+	f := converge.Finding{
+		Check: checkKubeletPods, State: converge.Waiting, Component: converge.Kubelet, Object: node.ref,
 		Node: node.ref.Name, Next: onNode(node, "systemctl restart kubelet"),
 		Message: "the kubelet and the API disagree about " +
 			term.Counted(len(v.orphans)+len(v.unknown), "pod", "pods"),
@@ -215,14 +215,14 @@ func (c *cluster) judgeKubelet(node *item, row *Node) []finding.Finding {
 		f.Evidence = append(f.Evidence, "the API shows "+name+" as running, but the kubelet does not have it")
 	}
 	if v.last.Sub(v.first) > relistGrace {
-		f.State, row.RestartKubelet = finding.Failed, true
+		f.State, row.RestartKubelet = converge.Failed, true
 	}
-	return []finding.Finding{f}
+	return []converge.Finding{f}
 }
 
 // summarizeKubelets says how far the search for orphaned pods has reached.
-func (c *cluster) summarizeKubelets() []finding.Finding {
-	f := passed(checkKubeletPods, finding.Kubelet, "every kubelet runs the pods that the API has for it")
+func (c *cluster) summarizeKubelets() []converge.Finding {
+	f := passed(checkKubeletPods, converge.Kubelet, "every kubelet runs the pods that the API has for it")
 	missed := 0
 	for _, node := range c.sortedNodes() {
 		v := c.kubelets[node.ref.Name]
@@ -235,15 +235,15 @@ func (c *cluster) summarizeKubelets() []finding.Finding {
 	}
 	switch unasked, differing := c.dueKubelets(); {
 	case len(unasked) > 0 && !c.unread[typePods]:
-		f.State = finding.Waiting
+		f.State = converge.Waiting
 		f.Message = "asking " + term.Counted(len(unasked), "kubelet for its pods", "kubelets for their pods")
 		f.Evidence, f.Next = nil, c.env.Command("get", kube.Ref{Resource: typeNodes})
 	case missed > 0:
-		f.State = finding.Note
+		f.State = converge.Note
 		f.Message = "orphaned pods cannot be ruled out on " +
 			term.Counted(missed, "node whose kubelet is", "nodes whose kubelets are") + " unreachable"
 	case len(differing) > 0, len(c.live[typeNodes]) == 0:
 		return nil
 	}
-	return []finding.Finding{f}
+	return []converge.Finding{f}
 }

@@ -15,9 +15,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
-	"etcd-steward/restore/kube/vitals/canary"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -45,7 +43,7 @@ type pulse struct {
 // window is how long a renewal counts as evidence. It spans at least two renewals.
 func (p *pulse) window() time.Duration { return p.duration * 2 / 3 }
 
-func (c *cluster) observeLease(ref kube.Ref, lease tree.Map) {
+func (c *cluster) observeLease(ref kube.Ref, lease kube.Map) {
 	p, renewed := c.leases[ref], lease.Text("spec.renewTime")
 	if p == nil {
 		p = &pulse{first: c.now, renewed: renewed}
@@ -65,7 +63,7 @@ func (c *cluster) observeLease(ref kube.Ref, lease tree.Map) {
 	p.renewed, p.seen, p.changed = renewed, c.now, changed
 }
 
-func (m *Monitor) readLeases(ctx context.Context) []finding.Finding {
+func (m *Monitor) readLeases(ctx context.Context) []converge.Finding {
 	c := m.cluster
 	c.now = time.Now()
 	for _, namespace := range []string{nodeLeases, metav1.NamespaceSystem} {
@@ -78,7 +76,7 @@ func (m *Monitor) readLeases(ctx context.Context) []finding.Finding {
 			// No component can renew its lease without an API server, so grace periods begin again.
 			clear(c.leases)
 			c.started = time.Now()
-			return []finding.Finding{m.unreadable(leaseRef("", ""), err)}
+			return []converge.Finding{m.unreadable(leaseRef("", ""), err)}
 		}
 	}
 	c.observeNodesWithoutLease()
@@ -90,7 +88,7 @@ func (m *Monitor) readLeases(ctx context.Context) []finding.Finding {
 func (c *cluster) observeNodesWithoutLease() {
 	for _, node := range c.live[typeNodes] {
 		if c.leases[leaseRef(nodeLeases, node.ref.Name)] == nil {
-			c.observeLease(node.ref, tree.Map{
+			c.observeLease(node.ref, kube.Map{
 				"metadata": map[string]any{"resourceVersion": node.version},
 				"spec": map[string]any{
 					"holderIdentity": node.ref.Name, "leaseDurationSeconds": int64(60),
@@ -109,7 +107,7 @@ func (c *cluster) pulseOf(node *item) *pulse {
 func (c *cluster) isWritten(p *pulse) bool { return p != nil && p.revision > c.floor }
 
 // judgePulse returns the state of a lease, which is nil if it does not exist, and the evidence.
-func (c *cluster) judgePulse(p *pulse) (finding.State, string) {
+func (c *cluster) judgePulse(p *pulse) (converge.State, string) {
 	since, grace, evidence := c.started, leaseSlack, "the lease does not exist"
 	if p != nil {
 		since, grace = p.first, p.duration+leaseSlack
@@ -122,50 +120,50 @@ func (c *cluster) judgePulse(p *pulse) (finding.State, string) {
 	}
 	switch {
 	case c.isWritten(p) && p.holder != "" && c.now.Sub(p.moved) <= p.window():
-		return finding.OK, evidence
+		return converge.OK, evidence
 	case c.now.Sub(since) <= grace:
-		return finding.Waiting, evidence
+		return converge.Waiting, evidence
 	}
-	return finding.Failed, evidence
+	return converge.Failed, evidence
 }
 
-func (c *cluster) judgeLeaders(canaries []finding.Finding) []finding.Finding {
+func (c *cluster) judgeLeaders(canaries []converge.Finding) []converge.Finding {
 	if c.unread[typeLeases] {
 		return nil
 	}
-	state := func(check string) finding.State {
-		if i := slices.IndexFunc(canaries, func(f finding.Finding) bool { return f.Check == check }); i >= 0 {
+	state := func(check string) converge.State {
+		if i := slices.IndexFunc(canaries, func(f converge.Finding) bool { return f.Check == check }); i >= 0 {
 			return canaries[i].State
 		}
 		return ""
 	}
-	return []finding.Finding{
-		c.judgeLeader(finding.ControllerManager, state(canary.CheckController)),
-		c.judgeLeader(finding.Scheduler, state(canary.CheckPod)),
+	return []converge.Finding{
+		c.judgeLeader(converge.ControllerManager, state(CheckCanaryController)),
+		c.judgeLeader(converge.Scheduler, state(CheckCanaryPod)),
 	}
 }
 
 // judgeLeader judges a component by its lease. Without leader election, the state of its canary decides.
-func (c *cluster) judgeLeader(component finding.Component, canaryState finding.State) finding.Finding {
+func (c *cluster) judgeLeader(component converge.Component, canaryState converge.State) converge.Finding {
 	name := "kube-" + string(component)
 	ref := leaseRef(metav1.NamespaceSystem, name)
 	p := c.leases[ref]
 	state, evidence := c.judgePulse(p)
-	f := finding.Finding{
+	f := converge.Finding{
 		Check: string(component) + "-lease", State: state, Component: component, Object: ref,
 		Evidence: []string{evidence}, Next: c.logsCommand(name),
 	}
 	neverElected := p == nil && !c.backupTime.IsZero() &&
 		c.backup.findItem(typeLeases, ref.Namespace, name) == nil
 	switch {
-	case state == finding.OK:
+	case state == converge.OK:
 		f.Message, f.Next = name+" renews its lease", ""
-	case !c.isWritten(p) && canaryState == finding.OK:
-		f.State, f.Message, f.Next = finding.OK, name+" answers its canary, without holding this lease", ""
+	case !c.isWritten(p) && canaryState == converge.OK:
+		f.State, f.Message, f.Next = converge.OK, name+" answers its canary, without holding this lease", ""
 	case neverElected && canaryState == "":
-		f.State, f.Message = finding.NotChecked, name+" has no lease, so only a pod can prove that it runs"
-		f.Next = hint.F("{steward kube verify --pod-canary %s}", canary.PauseImage).String()
-	case state == finding.Waiting:
+		f.State, f.Message = converge.NotChecked, name+" has no lease, so only a pod can prove that it runs"
+		f.Next = hint.F("{steward kube verify --pod-canary %s}", PauseImage).String()
+	case state == converge.Waiting:
 		f.Message = "waiting for " + name + " to renew its lease"
 	default:
 		f.Message = name + " is not running, or cannot reach an API server"

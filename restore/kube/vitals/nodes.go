@@ -16,8 +16,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -31,7 +30,7 @@ const (
 )
 
 type nodeFacts struct {
-	ready                                 tree.Condition
+	ready                                 kube.Condition
 	heartbeat, version, hostname, address string
 	// since is when ready got its status.
 	since time.Time
@@ -41,7 +40,7 @@ type nodeFacts struct {
 	machine []string
 }
 
-func readNode(o tree.Map) any {
+func readNode(o kube.Map) any {
 	n := nodeFacts{
 		ready: o.Condition("Ready"), version: o.Text("status.nodeInfo.kubeletVersion"),
 		hostname: cmp.Or(o.Entry("metadata.labels", hostnameLabel), o.Text("metadata.name")),
@@ -83,7 +82,7 @@ func onNode(node *item, command string) string {
 	return hint.F("{ssh -- %s sudo %s}", node.ref.Name, strings.Fields(command)).String()
 }
 
-func (c *cluster) judgeNodes() (table []Node, findings []finding.Finding) {
+func (c *cluster) judgeNodes() (table []Node, findings []converge.Finding) {
 	if c.unread[typeNodes] || c.unread[typeLeases] {
 		return nil, nil
 	}
@@ -98,20 +97,20 @@ func (c *cluster) judgeNodes() (table []Node, findings []finding.Finding) {
 		if row.Heartbeat == "alive" {
 			alive++
 		}
-		if f := c.judgeNode(node); f.State != finding.OK {
+		if f := c.judgeNode(node); f.State != converge.OK {
 			findings = append(findings, f)
-			row.RestartKubelet = f.Check == checkHeartbeat && f.State == finding.Failed
+			row.RestartKubelet = f.Check == checkHeartbeat && f.State == converge.Failed
 		}
 		findings = append(findings, c.judgeKubelet(node, &row)...)
 		table = append(table, row)
 	}
-	if len(table) > 0 && !slices.ContainsFunc(findings, func(f finding.Finding) bool {
+	if len(table) > 0 && !slices.ContainsFunc(findings, func(f converge.Finding) bool {
 		return f.Check == checkHeartbeat && f.State.Blocks()
 	}) {
-		f := passed(checkHeartbeat, finding.Kubelet,
+		f := passed(checkHeartbeat, converge.Kubelet,
 			term.Counted(alive, "node renews its lease", "nodes renew their leases"))
 		if alive == 0 { // a backup excuses some nodes, never all
-			f.State, f.Message = finding.Waiting, "no node sends a heartbeat"
+			f.State, f.Message = converge.Waiting, "no node sends a heartbeat"
 			f.Next = onNode(c.sortedNodes()[0], "journalctl -n 50 -u kubelet")
 		}
 		findings = append(findings, f)
@@ -122,37 +121,37 @@ func (c *cluster) judgeNodes() (table []Node, findings []finding.Finding) {
 func (c *cluster) heartbeatOf(node *item) string {
 	p := c.pulseOf(node)
 	switch state, _ := c.judgePulse(p); {
-	case state == finding.OK:
+	case state == converge.OK:
 		return "alive"
 	case !c.isWritten(p):
 		return "none"
-	case state == finding.Waiting:
+	case state == converge.Waiting:
 		return "waiting"
 	}
 	return "stopped"
 }
 
-func (c *cluster) judgeNode(node *item) finding.Finding {
+func (c *cluster) judgeNode(node *item) converge.Finding {
 	facts := factsOf[nodeFacts](node)
 	state, evidence := c.judgePulse(c.pulseOf(node))
-	f := finding.Finding{
-		Check: checkHeartbeat, State: state, Component: finding.Kubelet,
+	f := converge.Finding{
+		Check: checkHeartbeat, State: state, Component: converge.Kubelet,
 		Object: node.ref, Node: node.ref.Name,
 		Evidence: []string{evidence, facts.ready.String()}, Next: onNode(node, "journalctl -n 50 -u kubelet"),
 	}
 	switch {
-	case state == finding.Waiting:
+	case state == converge.Waiting:
 		f.Message = "waiting for the kubelet's heartbeat"
-	case state == finding.Failed:
+	case state == converge.Failed:
 		f.Message, f.Next = "the kubelet sends no heartbeat", onNode(node, "systemctl restart kubelet")
 	case !facts.ready.True():
-		f.Check, f.State, f.Message = checkNodeReady, finding.Waiting, "the kubelet is alive, but not ready"
+		f.Check, f.State, f.Message = checkNodeReady, converge.Waiting, "the kubelet is alive, but not ready"
 		f.Next = c.env.Command("describe", node.ref)
 	case facts.taint != "":
-		f.Check, f.State, f.Component = checkNodeReady, finding.Waiting, finding.ControllerManager
+		f.Check, f.State, f.Component = checkNodeReady, converge.Waiting, converge.ControllerManager
 		f.Message, f.Next = "ready, but still tainted "+facts.taint, c.env.Command("describe", node.ref)
 	}
-	if state != finding.OK && facts.ready.True() {
+	if state != converge.OK && facts.ready.True() {
 		f.Evidence[1] = "Ready=True proves nothing: a silent node stays Ready for about 70 s after a restore"
 	}
 	if before := c.backup.sameItem(node); before != nil && !facts.ready.True() {
@@ -167,7 +166,7 @@ func (c *cluster) judgeNode(node *item) finding.Finding {
 }
 
 // judgeDuplicates finds machines that have registered under a new name, and left a silent node behind.
-func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
+func (c *cluster) judgeDuplicates() (findings []converge.Finding) {
 	machines := map[string][]*item{}
 	for _, node := range c.live[typeNodes] {
 		for _, id := range factsOf[nodeFacts](node).machine {
@@ -190,14 +189,14 @@ func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
 			if c.heartbeatOf(twin) != "alive" || wasReady(node) && wasReady(twin) {
 				continue
 			}
-			f := finding.Finding{
-				Check: checkDuplicate, State: finding.Failed, Component: finding.Kubelet, Object: node.ref,
+			f := converge.Finding{
+				Check: checkDuplicate, State: converge.Failed, Component: converge.Kubelet, Object: node.ref,
 				Node: node.ref.Name, Message: "the machine has registered again as " + twin.ref.Name,
 				Evidence: []string{"both nodes have " + id, "only " + twin.ref.Name + " sends a heartbeat"},
 			}
 			f = c.env.AdviseDeletion(f, node.ref)
-			if c.judgeNode(node).State == finding.Note {
-				f.State = finding.Note
+			if c.judgeNode(node).State == converge.Note {
+				f.State = converge.Note
 			}
 			findings = append(findings, f)
 			break
@@ -206,7 +205,7 @@ func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
 	return findings
 }
 
-func (m *Monitor) checkVersions(ctx context.Context, servers []*api.Client) []finding.Finding {
+func (m *Monitor) checkVersions(ctx context.Context, servers []*api.Client) []converge.Finding {
 	var versions []string
 	for _, server := range servers {
 		var answer struct{ GitVersion string }
@@ -215,14 +214,14 @@ func (m *Monitor) checkVersions(ctx context.Context, servers []*api.Client) []fi
 			err = json.Unmarshal(body, &answer)
 		}
 		if err != nil {
-			return []finding.Finding{m.unanswered(checkVersion, "get /version", err)}
+			return []converge.Finding{m.unanswered(checkVersion, "get /version", err)}
 		}
 		versions = append(versions, answer.GitVersion)
 	}
 	return m.cluster.judgeVersions(versions)
 }
 
-func (c *cluster) judgeVersions(servers []string) (findings []finding.Finding) {
+func (c *cluster) judgeVersions(servers []string) (findings []converge.Finding) {
 	var unknown []string
 	for _, node := range c.sortedNodes() {
 		kubelet := factsOf[nodeFacts](node).version
@@ -233,22 +232,22 @@ func (c *cluster) judgeVersions(servers []string) (findings []finding.Finding) {
 		if problem == "" {
 			continue
 		}
-		f := finding.Finding{
-			Check: checkVersion, State: finding.Failed, Component: finding.Kubelet, Object: node.ref,
+		f := converge.Finding{
+			Check: checkVersion, State: converge.Failed, Component: converge.Kubelet, Object: node.ref,
 			Node: node.ref.Name, Message: problem,
 			Next: c.env.Command("get", kube.Ref{Resource: typeNodes}, "-o", "wide"),
 		}
 		if was := factsOf[nodeFacts](c.backup.sameItem(node)).version; was != "" {
 			f.Evidence = []string{"the backup has kubelet " + was}
 		}
-		if c.judgeNode(node).State == finding.Note { // it was down and still is
-			f.State = finding.Note
+		if c.judgeNode(node).State == converge.Note { // it was down and still is
+			f.State = converge.Note
 		}
 		findings = append(findings, f)
 	}
-	f := passed(checkVersion, finding.Kubelet, "all kubelets are within the supported version skew")
+	f := passed(checkVersion, converge.Kubelet, "all kubelets are within the supported version skew")
 	if len(unknown) > 0 {
-		f.State, f.Evidence = finding.Note, unknown[:min(len(unknown), 3)]
+		f.State, f.Evidence = converge.Note, unknown[:min(len(unknown), 3)]
 		f.Message = "cannot compare the version of " + term.Counted(len(unknown), "kubelet", "kubelets")
 	} else if len(findings) > 0 || len(c.live[typeNodes]) == 0 {
 		return findings

@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
 )
 
 const (
@@ -77,7 +76,7 @@ func (c *cluster) chronicFaults() map[ailment]int {
 		f := cmp.Or(c.danglingVolume(c.backup, hosts, it), it.fault)
 		crashed := factsOf[podFacts](it).crashed
 		switch {
-		case f != nil && (f.State == finding.Failed || c.backupTime.Sub(it.changed) > chronicAge):
+		case f != nil && (f.State == converge.Failed || c.backupTime.Sub(it.changed) > chronicAge):
 			chronic[l.ailmentOf(it, f.Reason)]++
 		case f != nil && !crashed.IsZero() && c.backupTime.Sub(crashed).Abs() < chronicAge:
 			chronic[l.ailmentOf(it, converge.Crashing)]++
@@ -99,33 +98,33 @@ type attribution struct {
 	// excused counts the uses of chronic by owner: during a rollout, two ReplicaSets have the same fault.
 	excused map[ownedAilment]int
 	// nodes has the findings of nodes that are not well, and components those of leaders and webhooks.
-	nodes      map[string]finding.Finding
-	components []finding.Finding
+	nodes      map[string]converge.Finding
+	components []converge.Finding
 	// held has the worst finding among the dependents of an object.
-	held map[*item]finding.Finding
+	held map[*item]converge.Finding
 }
 
 // judgeObjects returns a finding for each object that has not converged, unless its owner's includes it.
-func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Finding) {
+func (c *cluster) judgeObjects(causes []converge.Finding) ([]Kind, []converge.Finding) {
 	a := attribution{
 		cluster: c, lineage: lineageOf(c.live), chronic: c.chronicFaults(), excused: map[ownedAilment]int{},
-		nodes: map[string]finding.Finding{}, held: map[*item]finding.Finding{},
+		nodes: map[string]converge.Finding{}, held: map[*item]converge.Finding{},
 	}
 	for _, f := range causes {
 		if f.Node != "" && f.Check != checkKubeletPods {
 			a.nodes[f.Node] = f
-		} else if f.State.Blocks() && f.Component != finding.Kubelet {
+		} else if f.State.Blocks() && f.Component != converge.Kubelet {
 			a.components = append(a.components, f)
 		}
 	}
-	faults, hosts, depth := map[*item]finding.Finding{}, hostnames(c.live), map[*item]int{}
+	faults, hosts, depth := map[*item]converge.Finding{}, hostnames(c.live), map[*item]int{}
 	for _, it := range a.lineage {
 		f := cmp.Or(c.danglingVolume(c.live, hosts, it), c.strandedPod(it), it.fault, c.desertedDaemonSet(it))
 		if f != nil {
 			faults[it], depth[it] = *f, len(a.lineage.owners(it))
 		}
 	}
-	var findings []finding.Finding
+	var findings []converge.Finding
 	for _, it := range slices.SortedFunc(maps.Keys(faults), func(x, y *item) int {
 		return cmp.Or(depth[y]-depth[x], compareItems(x, y)) // dependents first
 	}) {
@@ -136,13 +135,13 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 			if severity(f.State) > severity(a.held[owner].State) {
 				a.held[owner] = f
 			}
-		} else if f.State != finding.OK {
+		} else if f.State != converge.OK {
 			faults[it] = c.recallFault(it, f)
 			findings = append(findings, faults[it])
 		}
 	}
-	if len(finding.Blocking(findings)) == 0 && len(c.unread) == 0 {
-		findings = append(findings, passed(converge.Check, finding.Workload,
+	if len(converge.Blocking(findings)) == 0 && len(c.unread) == 0 {
+		findings = append(findings, passed(converge.Check, converge.Workload,
 			term.Counted(len(a.lineage)-len(faults), "object has", "objects have")+" converged"))
 	}
 	return countKinds(a.lineage, faults), findings
@@ -150,24 +149,24 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 
 // recallFault says so if an object had not converged in the backup either. It may have been on its way then,
 // so only a person can excuse it.
-func (c *cluster) recallFault(it *item, f finding.Finding) finding.Finding {
+func (c *cluster) recallFault(it *item, f converge.Finding) converge.Finding {
 	switch before := c.backup.sameItem(it); {
 	case !f.State.Blocks(), before == nil, before.fault == nil:
 	case c.accepted != nil && c.accepted(it.ref):
 		return excuse(f)
 	default:
 		f.Evidence = append(slices.Clip(f.Evidence), "already in the backup: "+before.fault.Message,
-			"if that is known, "+finding.HowToAccept(it.ref))
+			"if that is known, "+converge.HowToAccept(it.ref))
 	}
 	return f
 }
 
-func severity(s finding.State) int {
-	return slices.Index([]finding.State{finding.Note, finding.Waiting, finding.Failed}, s)
+func severity(s converge.State) int {
+	return slices.Index([]converge.State{converge.Note, converge.Waiting, converge.Failed}, s)
 }
 
 // trace returns the final finding of an object, after those of its dependents are known.
-func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
+func (a *attribution) trace(it *item, f converge.Finding) converge.Finding {
 	if !f.State.Blocks() {
 		return f
 	}
@@ -178,29 +177,29 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 		// An owner that was well despite this dependent has another problem, unless the dependent flaps.
 		before := a.backup.sameItem(it)
 		if before == nil || before.fault != nil || dependent.Reason == converge.Crashing {
-			dependent.State = finding.Waiting
+			dependent.State = converge.Waiting
 			return excuse(converge.Blame(f, dependent))
 		}
 	}
 	node, unwell := a.nodes[factsOf[podFacts](it).node]
 	ailment := a.lineage.ailmentOf(it, f.Reason)
 	switch {
-	case unwell && node.State == finding.Note:
+	case unwell && node.State == converge.Note:
 		return excuse(because(f, node))
-	case a.chronic[ailment] > a.excused[ownedAilment{ailment, it.owner}] && f.Component != finding.Webhook:
+	case a.chronic[ailment] > a.excused[ownedAilment{ailment, it.owner}] && f.Component != converge.Webhook:
 		if !ailment.recurring { // one broken pod in the backup does not excuse ten
 			a.excused[ownedAilment{ailment, it.owner}]++
 		}
 		f.Reason = ailment.reason
 		return excuse(f)
-	case ailment.recurring && f.Check == converge.Check && f.State == finding.Waiting &&
+	case ailment.recurring && f.Check == converge.Check && f.State == converge.Waiting &&
 		a.backup.sameItem(it) == nil:
-		f.State = finding.OK // a CronJob always has something that is just starting
+		f.State = converge.OK // a CronJob always has something that is just starting
 		return f
 	case ailment.recurring && f.Reason == "JobFailed":
-		f.State = finding.Note // its next tick tries again
+		f.State = converge.Note // its next tick tries again
 		return f
-	case unwell && f.State == finding.Waiting:
+	case unwell && f.State == converge.Waiting:
 		return because(f, node)
 	}
 	for _, cause := range a.components {
@@ -212,21 +211,21 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 }
 
 // explains reports whether the fault of a leader or webhook is the reason for an object's.
-func explains(cause, f finding.Finding) bool {
+func explains(cause, f converge.Finding) bool {
 	if cause.Component != f.Component {
 		return false
 	}
-	if f.Component == finding.Webhook {
+	if f.Component == converge.Webhook {
 		name := converge.FailedWebhook(strings.Join(f.Evidence, " "))
 		return strings.HasPrefix(cause.Message, "webhook "+name+" ")
 	}
-	return f.State == finding.Waiting
+	return f.State == converge.Waiting
 }
 
 // because attributes f to the component of cause.
-func because(f, cause finding.Finding) finding.Finding {
-	if cause.State == finding.Failed {
-		f.State = finding.Failed
+func because(f, cause converge.Finding) converge.Finding {
+	if cause.State == converge.Failed {
+		f.State = converge.Failed
 	}
 	f.Component, f.Next = cause.Component, cause.Next
 	f.Evidence = append(slices.Clip(f.Evidence), strings.TrimPrefix(cause.Node+": "+cause.Message, ": "))
@@ -234,13 +233,13 @@ func because(f, cause finding.Finding) finding.Finding {
 }
 
 // strandedPod finds a pod that still claims to run on a node that has been deleted.
-func (c *cluster) strandedPod(it *item) *finding.Finding {
+func (c *cluster) strandedPod(it *item) *converge.Finding {
 	p := factsOf[podFacts](it)
 	if !p.running || c.unread[typeNodes] || c.live.findItem(typeNodes, "", p.node) != nil {
 		return nil
 	}
-	return &finding.Finding{
-		Check: converge.Check, State: finding.Waiting, Component: finding.ControllerManager, Object: it.ref,
+	return &converge.Finding{
+		Check: converge.Check, State: converge.Waiting, Component: converge.ControllerManager, Object: it.ref,
 		Reason: "NodeMissing", Message: "shown as running on node " + p.node + ", which does not exist",
 		Evidence: []string{"the controller manager removes such a pod after about a minute"},
 		Next:     c.env.Command("describe", it.ref),
@@ -249,7 +248,7 @@ func (c *cluster) strandedPod(it *item) *finding.Finding {
 
 // desertedDaemonSet finds a DaemonSet that has no nodes any more. Its own status cannot tell it from one that
 // is meant for other hardware.
-func (c *cluster) desertedDaemonSet(it *item) *finding.Finding {
+func (c *cluster) desertedDaemonSet(it *item) *converge.Finding {
 	if now, ok := it.facts.(nodeCount); !ok || now > 0 {
 		return nil
 	}
@@ -257,23 +256,23 @@ func (c *cluster) desertedDaemonSet(it *item) *finding.Finding {
 	if was == 0 {
 		return nil
 	}
-	return &finding.Finding{
-		Check: converge.Check, State: finding.Waiting, Component: finding.Kubelet, Object: it.ref,
+	return &converge.Finding{
+		Check: converge.Check, State: converge.Waiting, Component: converge.Kubelet, Object: it.ref,
 		Reason: converge.NoNodes, Message: "no node qualifies for its pods",
 		Evidence: []string{fmt.Sprintf("desiredNumberScheduled is 0, and %d in the backup", was)},
 		Next:     c.env.Command("describe", it.ref),
 	}
 }
 
-func countKinds(all lineage, faults map[*item]finding.Finding) []Kind {
+func countKinds(all lineage, faults map[*item]converge.Finding) []Kind {
 	kinds := map[string]Kind{}
 	for _, it := range all {
 		k := kinds[it.kind]
 		k.Kind = term.Clean(it.kind)
 		switch faults[it].State {
-		case finding.Failed:
+		case converge.Failed:
 			k.Failed++
-		case finding.Waiting:
+		case converge.Waiting:
 			k.Waiting++
 		default:
 			k.Done++
@@ -284,11 +283,11 @@ func countKinds(all lineage, faults map[*item]finding.Finding) []Kind {
 }
 
 // countPods measures the downtime of applications. Static pods restart with every restore, and do not count.
-func (c *cluster) countPods() (n Pods, findings []finding.Finding) {
+func (c *cluster) countPods() (n Pods, findings []converge.Finding) {
 	if c.unread[typePods] {
 		return n, nil
 	}
-	f := passed(checkPodsKept, finding.Workload, "")
+	f := passed(checkPodsKept, converge.Workload, "")
 	for name, before := range c.backup[typePods] {
 		now := c.live[typePods][name]
 		switch was, is := factsOf[podFacts](before), factsOf[podFacts](now); {
@@ -315,8 +314,8 @@ func (c *cluster) countPods() (n Pods, findings []finding.Finding) {
 		f.Message += ", " + term.Counted(n.Gone, "is", "are") + " gone"
 	}
 	if n != (Pods{Kept: n.Kept}) {
-		f.State = finding.Note
+		f.State = converge.Note
 		slices.Sort(f.Evidence)
 	}
-	return n, []finding.Finding{f}
+	return n, []converge.Finding{f}
 }

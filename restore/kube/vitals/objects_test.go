@@ -9,11 +9,9 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
+	"etcd-steward/integration/kubetest"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/kubetest"
-	"etcd-steward/restore/kube/tree"
 )
 
 const (
@@ -87,8 +85,8 @@ func restored(backup, live list) *cluster {
 	return c
 }
 
-func lease(revision int, renewed any) tree.Map {
-	return tree.Map{
+func lease(revision int, renewed any) kube.Map {
+	return kube.Map{
 		"metadata": map[string]any{"resourceVersion": fmt.Sprint(revision)},
 		"spec":     map[string]any{"holderIdentity": "holder", "renewTime": fmt.Sprint(renewed)},
 	}
@@ -116,10 +114,10 @@ func elapse(c *cluster, dead string) {
 }
 
 // brief lists the findings about objects that are not ok.
-func brief(all []finding.Finding) string {
+func brief(all []converge.Finding) string {
 	var lines list
 	for _, f := range all {
-		if f.State != finding.OK && f.Object.Name != "" {
+		if f.State != converge.OK && f.Object.Name != "" {
 			lines = append(lines, fmt.Sprint(f.Object.Name, " ", f.State, " ", f.Component))
 		}
 	}
@@ -149,12 +147,12 @@ func TestOnlyKnownFaultsCanBeAccepted(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		c := restored(map[bool]list{true: web("n1", unready)}[known], web("n1", unready))
 		elapse(c, "")
-		got := finding.Blocking(c.judge(nil, nil).Findings)
+		got := converge.Blocking(c.judge(nil, nil).Findings)
 		if len(got) != 1 || strings.Contains(fmt.Sprint(got), "--accept deployments.apps/web") != known {
 			t.Errorf("known %v: %+v", known, got)
 		}
 		c.accepted = func(r kube.Ref) bool { return r.Name == "web" }
-		if got := finding.Blocking(c.judge(nil, nil).Findings); len(got) == 0 != known {
+		if got := converge.Blocking(c.judge(nil, nil).Findings); len(got) == 0 != known {
 			t.Errorf("known %v, and accepted: %+v", known, got)
 		}
 	}
@@ -258,15 +256,15 @@ func TestCountPods(t *testing.T) {
 		list{running("a"), running("b"), running("c"), running("d"), static, completed},
 		list{running("a"), replaced, pod("c", "", "n1", ready+flapping)},
 	).countPods()
-	if got != (Pods{1, 1, 1, 1}) || findings[0].State != finding.Note ||
+	if got != (Pods{1, 1, 1, 1}) || findings[0].State != converge.Note ||
 		findings[0].Message != "1 pod kept UID and restart count, 2 did not, 1 is gone" {
 		t.Errorf("got %+v, %+v", got, findings)
 	}
 }
 
 func TestAbridgeKeepsEverySeries(t *testing.T) {
-	many := slices.Repeat([]finding.Finding{{Check: "a", State: finding.Failed}}, 5000)
-	got := abridge(append(many, finding.Finding{Check: "b", State: finding.Waiting}))
+	many := slices.Repeat([]converge.Finding{{Check: "a", State: converge.Failed}}, 5000)
+	got := abridge(append(many, converge.Finding{Check: "b", State: converge.Waiting}))
 	if len(got) != 101 || got[100].Check != "b" ||
 		got[99].Evidence[0] != "not listed: 4,900 similar findings" {
 		t.Errorf("got %d findings: %v", len(got), got[99:])

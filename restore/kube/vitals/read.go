@@ -15,8 +15,6 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
 )
 
 const (
@@ -44,7 +42,7 @@ func (m *Monitor) readBackup(ctx context.Context) error {
 		default:
 			c.backup.add(summarize(o.Ref, u, c.env))
 			if leader {
-				c.backupTime = later(c.backupTime, tree.Map(u.Object).Time("spec.renewTime"))
+				c.backupTime = later(c.backupTime, kube.Map(u.Object).Time("spec.renewTime"))
 			}
 		}
 	}
@@ -59,7 +57,7 @@ func (m *Monitor) readBackup(ctx context.Context) error {
 }
 
 // refresh updates the live inventory, and returns a finding for each type that it cannot read.
-func (m *Monitor) refresh(ctx context.Context, d *api.Discovery) []finding.Finding {
+func (m *Monitor) refresh(ctx context.Context, d *api.Discovery) []converge.Finding {
 	c := m.cluster
 	previous := c.live
 	c.live = inventory{}
@@ -93,7 +91,7 @@ func (m *Monitor) refresh(ctx context.Context, d *api.Discovery) []finding.Findi
 
 func (m *Monitor) readTypes(ctx context.Context, d *api.Discovery, previous inventory,
 	wanted func(kube.Type) bool,
-) (failures []finding.Finding) {
+) (failures []converge.Finding) {
 	items, errs := make([]map[objectName]*item, len(d.Resources)), make([]error, len(d.Resources))
 	var group errgroup.Group
 	group.SetLimit(parallelLists)
@@ -117,16 +115,16 @@ func (m *Monitor) readTypes(ctx context.Context, d *api.Discovery, previous inve
 }
 
 // unreadable records that a type cannot be listed in this round.
-func (m *Monitor) unreadable(ref kube.Ref, err error) finding.Finding {
+func (m *Monitor) unreadable(ref kube.Ref, err error) converge.Finding {
 	m.cluster.unread[ref.Type()] = true
 	f := m.unanswered(checkReadable, "list "+ref.Type(), err)
 	f.Object = ref
 	switch {
 	case strings.Contains(err.Error(), "conversion webhook"):
-		f.Component = finding.Webhook
+		f.Component = converge.Webhook
 		f.Next = m.cluster.env.Command("describe", kube.Ref{Resource: "crd", Name: ref.Type()})
 	case strings.Contains(err.Error(), "unable to transform"):
-		f.Component = finding.Key
+		f.Component = converge.EncryptionKey
 	}
 	return f
 }

@@ -1,8 +1,3 @@
-// Package vitals checks that a restored cluster lives: its objects converge, its components renew their
-// leases and answer canaries, and none of the known incidents of restores has occurred.
-//
-// A steady state looks converged with every controller dead, so a check passes only on positive evidence. A
-// fault that the backup already had is a note. Of each object, only a summary is kept in memory.
 package vitals
 
 import (
@@ -19,8 +14,6 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/vitals/canary"
 )
 
 // Options configure a Monitor.
@@ -42,10 +35,10 @@ type Options struct {
 
 // A Round is the result of running every check once.
 type Round struct {
-	Findings []finding.Finding `json:"findings"`
-	Kinds    []Kind            `json:"kinds"`
-	Nodes    []Node            `json:"nodes"`
-	Pods     Pods              `json:"pods"`
+	Findings []converge.Finding `json:"findings"`
+	Kinds    []Kind             `json:"kinds"`
+	Nodes    []Node             `json:"nodes"`
+	Pods     Pods               `json:"pods"`
 }
 
 // A Kind counts the objects of one kind by their state.
@@ -82,7 +75,7 @@ type Pods struct {
 type Monitor struct {
 	options  Options
 	cluster  *cluster
-	canaries *canary.Set
+	canaries *CanarySet
 	tokens   []token
 	backedUp authorities
 }
@@ -105,7 +98,7 @@ type cluster struct {
 }
 
 // IsCanary reports whether an object is a canary or lies in a canary's namespace.
-func IsCanary(ref kube.Ref) bool { return canary.Is(ref) }
+func IsCanary(ref kube.Ref) bool { return isCanaryRef(ref) }
 
 // New reads the leases and then the backup. Call it early: a lease proves nothing until it is seen to move.
 // An API server that does not answer yet is not an error.
@@ -113,7 +106,7 @@ func New(ctx context.Context, o Options) (*Monitor, error) {
 	env := converge.Env{Kubectl: o.Client.Kubectl}
 	m := &Monitor{
 		options: o, cluster: newCluster(env, max(o.Revision, o.NewRevision), time.Now()),
-		canaries: canary.NewSet(o.Client, o.PodCanary),
+		canaries: NewCanarySet(o.Client, o.PodCanary),
 	}
 	m.cluster.accepted = o.Accepted
 	first, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -136,7 +129,7 @@ func newCluster(env converge.Env, floor int64, now time.Time) *cluster {
 func (m *Monitor) Round(ctx context.Context, d *api.Discovery) Round {
 	c := m.cluster
 	clear(c.unread)
-	var canaries, accounts, webhooks, skew []finding.Finding
+	var canaries, accounts, webhooks, skew []converge.Finding
 	var wg sync.WaitGroup
 	servers := m.servers()
 	wg.Go(func() { canaries = m.canaries.Check(ctx, d) })
@@ -167,7 +160,7 @@ func (m *Monitor) servers() []*api.Client {
 	return []*api.Client{m.options.Client}
 }
 
-func (c *cluster) judge(canaries, webhooks []finding.Finding) Round {
+func (c *cluster) judge(canaries, webhooks []converge.Finding) Round {
 	leaders := c.judgeLeaders(canaries)
 	table, nodes := c.judgeNodes()
 	kinds, objects := c.judgeObjects(slices.Concat(leaders, nodes, webhooks))
@@ -177,19 +170,19 @@ func (c *cluster) judge(canaries, webhooks []finding.Finding) Round {
 }
 
 // abridge sorts findings, and replaces the tail of a long series by its length.
-func abridge(all []finding.Finding) []finding.Finding {
+func abridge(all []converge.Finding) []converge.Finding {
 	const maxBlocking, maxOthers = 100, 10
 	type series struct {
 		check     string
-		state     finding.State
-		component finding.Component
+		state     converge.State
+		component converge.Component
 	}
-	finding.Sort(all)
+	converge.SortFindings(all)
 	total, seen := map[series]int{}, map[series]int{}
 	for _, f := range all {
 		total[series{f.Check, f.State, f.Component}]++
 	}
-	var out []finding.Finding
+	var out []converge.Finding
 	for _, f := range all {
 		s, limit := series{f.Check, f.State, f.Component}, maxOthers
 		if f.State.Blocks() {
@@ -209,25 +202,25 @@ func abridge(all []finding.Finding) []finding.Finding {
 }
 
 // unanswered returns the finding for a request that has failed. The action is named as RBAC names it.
-func (m *Monitor) unanswered(check, action string, err error) finding.Finding {
-	f := finding.Finding{
-		Check: check, State: finding.Waiting, Component: finding.APIServer, Message: "cannot " + action,
+func (m *Monitor) unanswered(check, action string, err error) converge.Finding {
+	f := converge.Finding{
+		Check: check, State: converge.Waiting, Component: converge.APIServer, Message: "cannot " + action,
 		Evidence: []string{err.Error()}, Next: m.options.Client.Kubectl("get", "--raw", "/readyz?verbose"),
 	}
 	if apierrors.IsForbidden(err) {
-		f.State, f.Message = finding.NotChecked, "permission denied: "+f.Message
+		f.State, f.Message = converge.NotChecked, "permission denied: "+f.Message
 		f.Next = m.options.Client.Kubectl("auth", "can-i", "--list")
 	}
 	return f
 }
 
 // passed returns the finding of a check that has positive evidence.
-func passed(check string, c finding.Component, message string) finding.Finding {
-	return finding.Finding{Check: check, State: finding.OK, Component: c, Message: message}
+func passed(check string, c converge.Component, message string) converge.Finding {
+	return converge.Finding{Check: check, State: converge.OK, Component: c, Message: message}
 }
 
 // excuse turns the finding of a fault that the backup already had into a note.
-func excuse(f finding.Finding) finding.Finding {
-	f.State, f.Message = finding.Note, f.Message+" (as in the backup)"
+func excuse(f converge.Finding) converge.Finding {
+	f.State, f.Message = converge.Note, f.Message+" (as in the backup)"
 	return f
 }

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
 )
 
 // volumeLinks are the objects that a volume, a claim or an attachment depends on.
@@ -18,7 +17,7 @@ type volumeLinks struct {
 	hosts        []string // a local volume needs one of them
 }
 
-func readVolumeLinks(o tree.Map) any {
+func readVolumeLinks(o kube.Map) any {
 	l := volumeLinks{
 		volume: cmp.Or(o.Text("spec.source.persistentVolumeName"), o.Text("spec.volumeName")),
 		node:   o.Text("spec.nodeName"),
@@ -29,7 +28,7 @@ func readVolumeLinks(o tree.Map) any {
 	}
 	for _, alternative := range o.Items("spec.nodeAffinity.required.nodeSelectorTerms") {
 		expressions := alternative.Items("matchExpressions")
-		i := slices.IndexFunc(expressions, func(e tree.Map) bool {
+		i := slices.IndexFunc(expressions, func(e kube.Map) bool {
 			return e.Text("key") == hostnameLabel && e.Text("operator") == "In"
 		})
 		if i < 0 { // any node can qualify
@@ -50,13 +49,13 @@ func hostnames(in inventory) map[string]bool {
 }
 
 // danglingVolume returns a finding if a volume, claim or attachment refers to an object that in lacks.
-func (c *cluster) danglingVolume(in inventory, hosts map[string]bool, it *item) *finding.Finding {
+func (c *cluster) danglingVolume(in inventory, hosts map[string]bool, it *item) *converge.Finding {
 	l, ok := it.facts.(volumeLinks)
 	if !ok || c.unread[typeNodes] || c.unread[typeVolumes] || c.unread[typeClaims] {
 		return nil
 	}
-	f := finding.Finding{
-		Check: converge.CheckVolume, State: finding.Failed, Component: finding.Storage, Object: it.ref,
+	f := converge.Finding{
+		Check: converge.CheckVolume, State: converge.Failed, Component: converge.Storage, Object: it.ref,
 	}
 	verb := "describe"
 	switch claim := in[typeClaims][l.claim]; {

@@ -16,8 +16,7 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
-	"etcd-steward/restore/kube/tree"
+	"etcd-steward/restore/kube/converge"
 )
 
 const (
@@ -41,7 +40,7 @@ type sliceFacts struct {
 	addresses []string
 }
 
-func readSlice(o tree.Map) any {
+func readSlice(o kube.Map) any {
 	s := sliceFacts{service: objectName{
 		o.Text("metadata.namespace"), o.Entry("metadata.labels", "kubernetes.io/service-name"),
 	}}
@@ -53,9 +52,9 @@ func readSlice(o tree.Map) any {
 	return s
 }
 
-func readWebhooks(o tree.Map) any {
+func readWebhooks(o kube.Map) any {
 	var hooks []webhook
-	add := func(name string, h tree.Map, optional bool) {
+	add := func(name string, h kube.Map, optional bool) {
 		hooks = append(hooks, webhook{
 			name: name, url: h.Text("clientConfig.url"), authority: h.Text("clientConfig.caBundle"),
 			service: objectName{
@@ -77,7 +76,7 @@ func readWebhooks(o tree.Map) any {
 }
 
 // checkWebhooks finds webhooks that are gone before a request runs into them.
-func (m *Monitor) checkWebhooks(ctx context.Context) []finding.Finding {
+func (m *Monitor) checkWebhooks(ctx context.Context) []converge.Finding {
 	c := m.cluster
 	if c.unread[typeServices] || c.unread[typeSlices] || c.unread[typeValidating] || c.unread[typeMutating] {
 		return nil
@@ -166,14 +165,14 @@ func dialWebhook(ctx context.Context, h webhook) error {
 
 // judgeWebhooks returns the worst finding of each configuration. A required webhook that is gone rejects
 // writes, so it is a fault even if the backup had it.
-func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (findings []finding.Finding) {
+func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (findings []converge.Finding) {
 	ready, count := c.readyAddresses(), 0
 	for _, config := range c.webhookConfigs() {
-		var faults []finding.Finding
+		var faults []converge.Finding
 		for _, h := range factsOf[[]webhook](config) {
 			count++
-			f := finding.Finding{
-				Check: checkWebhook, State: finding.Failed, Component: finding.Webhook, Object: config.ref,
+			f := converge.Finding{
+				Check: checkWebhook, State: converge.Failed, Component: converge.Webhook, Object: config.ref,
 				Message: "webhook " + h.name + " is unreachable", Next: c.env.Command("describe", config.ref),
 			}
 			ref := kube.Ref{Resource: typeServices, Namespace: h.service.namespace, Name: h.service.name}
@@ -181,33 +180,33 @@ func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (find
 			case h.url != "" && dialed(h) == nil, len(ready[h.service]) > 0 && service != nil:
 				continue
 			case h.url != "" && !onMaster:
-				f.State, f.Evidence = finding.NotChecked, []string{dialed(h).Error()}
+				f.State, f.Evidence = converge.NotChecked, []string{dialed(h).Error()}
 				f.Message += " from this machine; run the check on a master"
 			case h.url != "":
 				f.Evidence = []string{dialed(h).Error()}
 			case service == nil:
 				f.Evidence = []string{ref.String() + " does not exist"}
 			case factsOf[externalName](service) != "":
-				f.State, f.Message = finding.Note, "webhook "+h.name+" has an ExternalName and was not probed"
+				f.State, f.Message = converge.Note, "webhook "+h.name+" has an ExternalName and was not probed"
 			default:
-				f.State, f.Evidence = finding.Waiting, []string{ref.String() + " has no ready endpoint"}
+				f.State, f.Evidence = converge.Waiting, []string{ref.String() + " has no ready endpoint"}
 				f.Next = c.env.Command("get", kube.Ref{Resource: typePods, Namespace: ref.Namespace})
 			}
 			if h.optional {
-				f.State = finding.Note
-			} else if f.State == finding.Failed {
+				f.State = converge.Note
+			} else if f.State == converge.Failed {
 				f.Evidence = append(f.Evidence, "failurePolicy is Fail, so matching requests are rejected",
 					"start the webhook, or else remove its configuration, which lifts its policy")
 				f = c.env.AdviseDeletion(f, config.ref)
 			}
 			faults = append(faults, f)
 		}
-		finding.Sort(faults)
+		converge.SortFindings(faults)
 		findings = append(findings, faults[:min(len(faults), 1)]...)
 	}
 	if count > 0 && len(findings) == 0 {
-		return []finding.Finding{
-			passed(checkWebhook, finding.Webhook,
+		return []converge.Finding{
+			passed(checkWebhook, converge.Webhook,
 				term.Counted(count, "webhook has", "webhooks have")+" a server"),
 		}
 	}

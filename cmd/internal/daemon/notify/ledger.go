@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
 )
 
@@ -193,13 +192,13 @@ func equalEntries(a, b entry) bool {
 
 // readLedger returns the stored ledger and its version. One that is damaged, too large or not signed by a
 // trusted host counts as empty, so that it suppresses no message.
-func readLedger(ctx context.Context, docs *sealed.Documents) (ledger, string, error) {
+func readLedger(ctx context.Context, docs *object.Documents) (ledger, string, error) {
 	doc, info, err := docs.ReadVersion(ctx, ledgerKey)
 	if err != nil || doc == nil || len(doc) > maxLedger {
 		return nil, info.ETag, err
 	}
 	var content ledgerDocument
-	if sealed.Unseal(ledgerKind, ledgerFormat, doc, &content) == nil {
+	if object.Unseal(ledgerKind, ledgerFormat, doc, &content) == nil {
 		signed, ok := docs.BelievedBy(ctx, trust.Host, ledgerKey, doc, info.Modified)
 		if ok && docs.Trust.Obeys(signed) {
 			return content.Problems, info.ETag, nil

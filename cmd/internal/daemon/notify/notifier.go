@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -38,7 +38,7 @@ type Options struct {
 	// After is how long a problem must last to be announced.
 	After time.Duration
 	// Documents are those of the cluster's repository; nil while it is not open.
-	Documents *sealed.Documents
+	Documents *object.Documents
 	Log       *slog.Logger
 }
 

@@ -15,10 +15,10 @@ import (
 	"unicode/utf8"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 )
 
 var (
@@ -67,7 +67,7 @@ func newMasters(t *testing.T) *masters {
 	return c
 }
 
-func (c *masters) documents(p *trust.Policy) *sealed.Documents {
+func (c *masters) documents(p *trust.Policy) *object.Documents {
 	r, err := repo.Open(c.t.Context(), c.store, "main")
 	if err != nil {
 		c.t.Fatal(err)

@@ -13,13 +13,13 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/config/schedule"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/plan"
-	"etcd-steward/membership/health"
 )
 
 // reportTime is how long a store may take to return the reason after its time is over.
@@ -185,7 +185,7 @@ func (k *Checkup) setExpected(b *health.Backup) {
 		k.Cluster.Standby.AllowIdentityOnMaster
 }
 
-func interval(s schedule.Schedule, now time.Time) time.Duration {
+func interval(s input.Schedule, now time.Time) time.Duration {
 	if s.Next(now).IsZero() {
 		return 0 // another host may do it: the default applies
 	}

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/internal/config"
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 )
 
 // TestHungStore checks that a store that hangs and ignores contexts does not delay the result, is not asked

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/host"
 )
 

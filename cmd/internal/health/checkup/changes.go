@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 // readLog adds how far the change log reaches, and its gaps and damage on the newest backup's timeline.
@@ -29,7 +29,7 @@ func (r reader) readLog(ctx context.Context) error {
 			if w.Timeline == r.Newest.Timeline && !v.OK && !r.isHarmless(v) {
 				b.DamagedLog = append(b.DamagedLog, health.DamagedRange{
 					First: int64(v.First), Last: int64(v.Last), Problem: v.Problem, Found: v.At,
-					Disagrees: v.Level == marks.LevelRebuilt,
+					Disagrees: v.Level == coord.LevelRebuilt,
 				})
 			}
 		}
@@ -54,7 +54,7 @@ func (r reader) readLog(ctx context.Context) error {
 
 // isHarmless reports whether a failed range lies before the newest backup, and may be due to a forged
 // segment. Verifications read those too, but restores do not.
-func (r reader) isHarmless(v marks.VerifiedRange) bool {
+func (r reader) isHarmless(v coord.VerifiedRange) bool {
 	return v.Last <= r.Newest.Database.Revision &&
 		slices.ContainsFunc(r.catalog.SegmentsOf(r.Newest.Timeline), func(s object.Segment) bool {
 			return s.First <= v.Last && s.Last >= v.First && !r.repo.Trust().Decides(r.repo.JudgeSegment(s))

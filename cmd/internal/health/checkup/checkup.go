@@ -1,4 +1,3 @@
-// Package checkup collects the input of health: the state of the members, of the backups and of this machine.
 package checkup
 
 import (
@@ -9,17 +8,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health"
-	"etcd-steward/membership/pki/check/collect"
+	"etcd-steward/membership/pki/check"
 )
 
 // Checkup examines one cluster, once or repeatedly.
@@ -34,7 +32,7 @@ type Checkup struct {
 	// Hint returns the command that helps with an error of the store.
 	Hint func(error) string
 	// Memory is what stewardd remembers of the repository. Commands leave it nil, and its file is read.
-	Memory *memory.Memory
+	Memory *repo.Memory
 	// StateDir is root's. stewardd, which cannot read it, leaves it empty.
 	StateDir string
 	// Own is this machine's member, if its log could be read.
@@ -70,8 +68,8 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		return in, err
 	}
 	in.View, in.Now = v, time.Now()
-	var shared []marks.Daemon
-	var history *lineage.History
+	var shared []coord.Daemon
+	var history *timeline.History
 	if f := k.facts.Load(); f != nil {
 		history = f.History
 		if shared = f.Jobs; in.Backup == &f.Backup {
@@ -81,9 +79,9 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	}
 	v.SetSnapshots(history.Comparison().In(v, v))
 	AddPods(context.WithoutCancel(ctx), &in, k.Access, history) // a slow store may have used up the time
-	known, here := own.Cluster(k.Cluster.Name), marks.Daemon{}
+	known, here := own.Cluster(k.Cluster.Name), coord.Daemon{}
 	if known != nil {
-		here = marks.Daemon{Host: own.Host, Failing: status.FailingJobs(known.Jobs)}
+		here = coord.Daemon{Host: own.Host, Failing: status.FailingJobs(known.Jobs)}
 	}
 	if in.Backup != nil {
 		k.AddDaemon(in.Backup, own)
@@ -94,7 +92,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)
 	in.Jobs = status.Failing(shared, here, in.Now)
-	in.Roles = collect.ForHealth(ctx, k.Machine, v, in.Now)
+	in.Roles = check.ForHealth(ctx, k.Machine, v, in.Now)
 	in.Certificates = slices.Concat(health.OfFiles(k.Cluster.TLS.CA, k.Cluster.TLS.Cert),
 		health.OfRoles(in.Roles))
 	return in, nil

@@ -7,12 +7,10 @@ import (
 
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/replica"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/fail"
-	"etcd-steward/membership/health"
 )
 
 // copies compares each copy with the first store. If that cannot be opened, backup reports it.
@@ -51,11 +49,11 @@ func measure(ctx context.Context, first *repo.Repo, cp config.Copy) (copies.Lag,
 	if err != nil {
 		return copies.Lag{}, err
 	}
-	return MeasureCopy(ctx, new(replica.Gauge), first, second)
+	return MeasureCopy(ctx, new(copies.Gauge), first, second)
 }
 
 // A copyBreak is the error for a copy that the first store does not continue.
-type copyBreak struct{ lineage.Break }
+type copyBreak struct{ timeline.Break }
 
 func (b copyBreak) Error() string { return describeBreak(b.Break) }
 
@@ -70,7 +68,7 @@ func BreakOf(err error) string {
 
 // MeasureCopy returns how far a copy lags. If it has another repository, the first store may have been lost
 // together with etcd's data, which only the copy can show. So the two are compared as a restore would.
-func MeasureCopy(ctx context.Context, g *replica.Gauge, first, second *repo.Repo) (copies.Lag, error) {
+func MeasureCopy(ctx context.Context, g *copies.Gauge, first, second *repo.Repo) (copies.Lag, error) {
 	backlog, refusal := g.Measure(ctx, first, second)
 	if fail.ExitCode(refusal) != fail.Unsafe {
 		return copies.Lag(backlog), refusal
@@ -82,15 +80,15 @@ func MeasureCopy(ctx context.Context, g *replica.Gauge, first, second *repo.Repo
 	return copies.Lag{}, copyBreak{c.Break}
 }
 
-func compareStores(ctx context.Context, first, second *repo.Repo) (inventory.Comparison, error) {
-	var both [2]*inventory.Inventory
+func compareStores(ctx context.Context, first, second *repo.Repo) (timeline.CopyComparison, error) {
+	var both [2]*timeline.Inventory
 	for i, r := range []*repo.Repo{first, second} {
-		c, err := replica.Outline(ctx, r) // a copy's change log can be very long
+		c, err := copies.OutlineCatalog(ctx, r) // a copy's change log can be very long
 		if err == nil {
-			both[i], err = inventory.Of(ctx, r, c)
+			both[i], err = timeline.InventoryOf(ctx, r, c)
 		}
 		if err != nil {
-			return inventory.Comparison{}, err
+			return timeline.CopyComparison{}, err
 		}
 	}
 	return both[0].Compare(ctx, both[1])

@@ -4,17 +4,17 @@ import (
 	"context"
 	"fmt"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/internal/term"
 )
 
 // readRehearsal adds the state of the drills, and of the checks of the identity.
 func (r reader) readRehearsal(ctx context.Context) error {
 	out, l := &r.Backup.Rehearsal, r.Listing
-	if d, ok := marks.LastProven(l.Drills); ok {
+	if d, ok := coord.LastProvenDrill(l.Drills); ok {
 		out.Proven, out.RestoreSeconds = d.At, d.RestoreSeconds
 	}
-	if d, ok := marks.StandingFailure(l.Drills); ok {
+	if d, ok := coord.StandingDrillFailure(l.Drills); ok {
 		out.Failure = fmt.Sprintf("%s on %s: %s", term.Time(d.At), d.Host, d.Problem)
 	}
 	id, ok := r.repo.Identity()

@@ -7,9 +7,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/backup/keydrop"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 const (
@@ -31,12 +30,12 @@ func (r reader) readDrop() {
 		if row.Timeline != r.Newest.Timeline || !row.Good() || !r.repo.Trust().Decides(row.Signed) {
 			continue
 		}
-		r.counts = append(r.counts, keydrop.Count{Revision: row.Revision, Keys: row.Keys})
+		r.counts = append(r.counts, KeyCount{Revision: row.Revision, Keys: row.Keys})
 		if r.Backup.Read.Sub(row.Time) > dropShown {
 			break
 		}
 	}
-	r.setDrop(keydrop.Among(r.counts))
+	r.setDrop(KeyDropAmong(r.counts))
 }
 
 // countLive finds a drop since the last snapshot, and its exact revision while a member still has that.
@@ -45,8 +44,8 @@ func (f *Facts) countLive(ctx context.Context, a probe.Access, v *probe.View) {
 	if member == nil {
 		return
 	}
-	now := keydrop.Count{Revision: object.Revision(member.Revision), Keys: member.Metrics.Keys}
-	d := keydrop.Among(append([]keydrop.Count{now}, f.counts...))
+	now := KeyCount{Revision: object.Revision(member.Revision), Keys: member.Metrics.Keys}
+	d := KeyDropAmong(append([]KeyCount{now}, f.counts...))
 	if now.Keys > 0 { // a missing metric is 0, too
 		f.setDrop(d)
 	}
@@ -60,7 +59,7 @@ func (f *Facts) countLive(ctx context.Context, a probe.Access, v *probe.View) {
 		return // the other counts stand
 	}
 	defer func() { _ = conn.Close() }()
-	live := keydrop.Member{Compacted: object.Revision(member.Metrics.Compacted), Revision: now.Revision}
+	live := KeyCounter{Compacted: object.Revision(member.Metrics.Compacted), Revision: now.Revision}
 	answered := false
 	live.Count = func(rev object.Revision) (int64, bool) {
 		all, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{
@@ -89,7 +88,7 @@ func (f *Facts) memberToCount(v *probe.View) (chosen *probe.Answer) {
 	return chosen
 }
 
-func (f *Facts) setDrop(d *keydrop.Drop) {
+func (f *Facts) setDrop(d *KeyDrop) {
 	f.Backup.Drop = nil
 	if d != nil {
 		f.Backup.Drop = &health.KeyDrop{

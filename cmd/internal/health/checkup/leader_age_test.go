@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/internal/probe"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestUnreadPlan: health names a plan that it cannot read, instead of taking it for none.

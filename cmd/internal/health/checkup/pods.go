@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health"
 )
 
 const (
@@ -39,7 +39,7 @@ func PlaceOf(cl *config.Cluster) (p membership.Place) {
 
 // AddPods adds what the store says of a cluster in pods, and the members that a survey misses: a Service
 // leads it to one pod, whose cluster may not list the others. h can be nil.
-func AddPods(ctx context.Context, in *health.Input, access probe.Access, h *lineage.History) {
+func AddPods(ctx context.Context, in *health.Input, access probe.Access, h *timeline.History) {
 	if in.Place.Pods == nil || in.View.Unasked {
 		return
 	}

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestEveryAddressOfService has two clusters and a silent address behind one name. The certificate has that

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/upkeep"
 )
 
 // renameShown is how long an earlier name is reported once setup has nothing left to do.
@@ -20,7 +20,7 @@ const renameShown = 30 * 24 * time.Hour
 
 // readRename finds the last other name under which this machine's stewardd has backed up the same etcd in
 // the same store. It uses the daemon's memory, because a master's keys may reach only its own repository.
-func (k *Checkup) readRename(ctx context.Context, r reader) (found *upkeep.Rename) {
+func (k *Checkup) readRename(ctx context.Context, r reader) (found *health.ClusterRename) {
 	if r.Newest == nil {
 		return nil
 	}
@@ -33,15 +33,15 @@ func (k *Checkup) readRename(ctx context.Context, r reader) (found *upkeep.Renam
 		if !isMemory || slices.ContainsFunc(k.Config.Clusters, isConfigured) {
 			continue
 		}
-		m, _ := memory.Load(filepath.Join(dir, file))
+		m, _ := repo.LoadMemory(filepath.Join(dir, file))
 		isSameEtcd := strings.HasPrefix(m.Newest.Manifest, r.Newest.Timeline.Cluster.String()+"-")
 		if isSameEtcd && m.Store == k.location(parent+name) && m.Newest.ID.Time().After(last) {
-			last, found = m.Newest.ID.Time(), &upkeep.Rename{Name: name, Repository: parent + name}
+			last, found = m.Newest.ID.Time(), &health.ClusterRename{Name: name, Repository: parent + name}
 		}
 	}
 	if found != nil && k.Config.Trust.RosterKey != "" && k.Cluster.Secondary == "" {
-		_, err := roster.Read(ctx, r.repo.Documents(), r.repo.Trust().RosterKey)
-		found.NeedsSetup = errors.Is(err, roster.ErrMissing) || errors.Is(err, roster.ErrForeign)
+		_, err := coord.ReadRoster(ctx, r.repo.Documents(), r.repo.Trust().RosterKey)
+		found.NeedsSetup = errors.Is(err, coord.ErrNoRoster) || errors.Is(err, coord.ErrForeignRoster)
 	}
 	if found != nil && !found.NeedsSetup && r.Backup.Read.Sub(last) > renameShown {
 		return nil

@@ -6,15 +6,11 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/backup/keydrop"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/settings"
-	"etcd-steward/internal/upkeep"
-	"etcd-steward/membership/health"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health"
 )
 
 // searched is how many of the newest backups, and of their verifications, are usually read at most.
@@ -24,19 +20,19 @@ const searched = 30
 type Facts struct {
 	Backup  health.Backup
 	Listing *backup.Listing
-	History *lineage.History
+	History *timeline.History
 	// Newest is the newest backup that counts, and Verified the last verification; nil if there is none.
-	Newest   *manifest.Manifest
-	Verified *marks.Verification
+	Newest   *object.Manifest
+	Verified *coord.Verification
 	// Jobs and Reports are what the daemons have published. Unusable are hosts whose reports do not count.
-	Jobs     []marks.Daemon
-	Reports  []marks.DaemonFindings
+	Jobs     []coord.Daemon
+	Reports  []coord.DaemonFindings
 	Unusable []string
 	// Memory is that of this machine's stewardd after these facts; zero if it does not know the store.
-	Memory memory.Memory
+	Memory repo.Memory
 
-	counts  []keydrop.Count // of recent snapshots
-	founded time.Time       // when the surveyed cluster began empty, if that is known
+	counts  []KeyCount // of recent snapshots
+	founded time.Time  // when the surveyed cluster began empty, if that is known
 }
 
 // reader collects the facts of one repository.
@@ -102,12 +98,12 @@ func (r reader) readDaemons(ctx context.Context) (err error) {
 }
 
 func (r reader) readSenders(ctx context.Context) error {
-	all, err := settings.Read(ctx, r.repo)
+	all, err := repo.ReadSettings(ctx, r.repo)
 	facts := &r.Backup.Upkeep
 	for _, m := range all {
-		if r.Backup.Read.Sub(m.At) <= settings.Lasts {
+		if r.Backup.Read.Sub(m.At) <= repo.SettingsLifetime {
 			facts.Senders = append(facts.Senders,
-				upkeep.Sender{Host: m.Host, Notifies: m.Notifies, Pings: m.Pings})
+				health.MessageSender{Host: m.Host, Notifies: m.Notifies, Pings: m.Pings})
 		}
 	}
 	return err

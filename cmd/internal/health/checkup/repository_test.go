@@ -9,24 +9,22 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/integration/repotest"
 )
 
-var timeline = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+var stockTimeline = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 
 // stock is a repository with three verified backups, at revisions 10, 20 and 30.
 type stock struct {
 	*repo.Repo
 	t       *testing.T
 	dir     string
-	backups []*manifest.Manifest
+	backups []*object.Manifest
 	clock   time.Time // of the last verification
 }
 
@@ -45,7 +43,7 @@ func newStock(t *testing.T) *stock {
 	r.Trusting(repotest.NewHost(t, "m1").Policy())
 	for i := range 3 {
 		at := time.Now().Add(time.Duration(i-5) * time.Hour)
-		s.backups = append(s.backups, repotest.TakeBackup(t, r, timeline, object.Revision(10*i+10), at))
+		s.backups = append(s.backups, repotest.TakeBackup(t, r, stockTimeline, object.Revision(10*i+10), at))
 		s.verify(i, "")
 	}
 	return s
@@ -54,18 +52,18 @@ func newStock(t *testing.T) *stock {
 func (s *stock) verify(i int, problem string) {
 	id := s.backups[i].ID
 	s.clock = s.clock.Add(time.Minute)
-	s.must(s.Marks().PutVerification(s.t.Context(), marks.Verification{
-		ID: id, Level: marks.LevelBytes, OK: problem == "", Problem: problem, At: s.clock, Host: "m1",
+	s.must(s.Marks().PutVerification(s.t.Context(), coord.Verification{
+		ID: id, Level: coord.LevelBytes, OK: problem == "", Problem: problem, At: s.clock, Host: "m1",
 	}))
-	s.must(os.Chtimes(filepath.Join(s.dir, marks.VerifiedKey(id)), s.clock, s.clock))
+	s.must(os.Chtimes(filepath.Join(s.dir, coord.VerifiedKey(id)), s.clock, s.clock))
 }
 
 // record stores the mark of a change log that ends at revision 40, and returns its segment.
 func (s *stock) record() object.Segment {
-	s.must(s.Marks().PutRecorded(s.t.Context(), marks.Recorded{
-		Timeline: timeline, Highest: 40, Through: 40, Time: time.Now(), Host: "m1",
+	s.must(s.Marks().PutRecorded(s.t.Context(), coord.Recorded{
+		Timeline: stockTimeline, Highest: 40, Through: 40, Time: time.Now(), Host: "m1",
 	}))
-	key := object.SegmentKey(timeline, 31, 40, object.NewSnapshotID(time.Now()), true)
+	key := object.SegmentKey(stockTimeline, 31, 40, object.NewSnapshotID(time.Now()), true)
 	segment, err := object.ParseSegmentKey(key)
 	s.must(err)
 	return segment
@@ -118,10 +116,10 @@ func TestRead(t *testing.T) {
 			repotest.PutRaw(s.t, s.Store(), s.record().Key, make([]byte, 100))
 		}},
 		{"a wrong clock", "30 clock", func(s *stock) {
-			repotest.TakeBackup(s.t, s, timeline, 40, time.Now().Add(9*time.Hour))
+			repotest.TakeBackup(s.t, s, stockTimeline, 40, time.Now().Add(9*time.Hour))
 		}},
 		{"an imported file", "30", func(s *stock) {
-			m, data := repotest.NewManifest(object.Timeline{Cluster: timeline.Cluster, Cut: 2}, 5, time.Now())
+			m, data := repotest.NewManifest(object.Timeline{Cluster: stockTimeline.Cluster, Cut: 2}, 5, time.Now())
 			m.Source.MemberID, m.Source.Quorum = "", false
 			s.must(s.PutData(s.t.Context(), m, repotest.Source(data)))
 			s.must(s.PutManifest(s.t.Context(), m))
@@ -156,7 +154,7 @@ func TestLossNeedsEvidence(t *testing.T) {
 		s.must(err)
 		return reader{Facts: f, repo: s.Repo, catalog: c}
 	}
-	var m memory.Memory
+	var m repo.Memory
 	expect := func(what string, c *repo.Catalog, losses int) {
 		var err error
 		if m, err = read(c).advanceMemory(t.Context(), m, "here"); err != nil || len(m.Lost) != losses {
@@ -164,24 +162,24 @@ func TestLossNeedsEvidence(t *testing.T) {
 		}
 	}
 	late := s.list()
-	repotest.TakeBackup(t, s.Repo, timeline, 40, time.Now().Add(-time.Hour))
+	repotest.TakeBackup(t, s.Repo, stockTimeline, 40, time.Now().Add(-time.Hour))
 	expect("the first listing", s.list(), 0)
 	expect("a listing that lags", late, 0)
 
 	s.must(s.Store().Delete(t.Context(), m.Newest.Manifest))
 	pinned := s.Trust()
 	pinned.Ring.Add(pinned.Pins()[0].Pin, trust.Host)
-	repotest.TakeBackup(t, s.Trusting(repotest.NewHost(t, "other").Policy()), timeline, 50, time.Now())
+	repotest.TakeBackup(t, s.Trusting(repotest.NewHost(t, "other").Policy()), stockTimeline, 50, time.Now())
 	s.Trusting(pinned)
 	expect("a newer backup of an unknown host", s.list(), 1)
 
-	s.must(s.Marks().PutFindings(t.Context(), marks.DaemonFindings{
-		Host: "m1", At: time.Now(), Findings: []marks.Finding{{Severity: "critical", Kind: "backup-lost"}},
+	s.must(s.Marks().PutFindings(t.Context(), coord.DaemonFindings{
+		Host: "m1", At: time.Now(), Findings: []coord.Finding{{Severity: "critical", Kind: "backup-lost"}},
 	}))
 	if read(s.list()).reportedLoss(false) == "" {
 		t.Error("the published loss is not reported")
 	}
-	s.must(read(s.list()).History.Accept(t.Context(), timeline, "m1"))
+	s.must(read(s.list()).History.Accept(t.Context(), stockTimeline, "m1"))
 	if got := read(s.list()).reportedLoss(false); got != "" {
 		t.Errorf("after the acceptance: %s", got)
 	}

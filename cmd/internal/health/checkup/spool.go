@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/backup/spooled"
 )
 
 // spooledBeyond describes the changes in this machine's spool that a catalog lacks; "" if there are none.
@@ -16,7 +16,7 @@ func (k *Checkup) spooledBeyond(c *repo.Catalog) string {
 		return ""
 	}
 	dir := k.Cluster.ChangesDir()
-	waiting := spooled.Through(dir)
+	waiting := recorder.SpooledThrough(dir)
 	for _, s := range c.Segments {
 		if s.Last >= waiting[s.Timeline] {
 			delete(waiting, s.Timeline)

@@ -5,7 +5,7 @@ import (
 	"io/fs"
 
 	"etcd-steward/backup/standby"
-	"etcd-steward/membership/health"
+	"etcd-steward/cmd/internal/health"
 )
 
 func (k *Checkup) standby() *health.Standby { return ReadStandby(k.Cluster.StandbyDir()) }

@@ -1,6 +1,6 @@
 package checkup
 
-import "etcd-steward/internal/config"
+import "etcd-steward/cmd/internal/config"
 
 // unprotected returns the etcds beside the first cluster's that belong to no configured cluster. It names
 // none whose settings this user cannot read.

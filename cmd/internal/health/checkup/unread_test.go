@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // TestNoCheckPassesUnread: no check passes if nothing can be read, whichever of the machine's files it is.

@@ -17,20 +17,19 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/integration/sim/memstore"
-	"etcd-steward/internal/config"
-	"etcd-steward/membership/health"
 )
 
 // TestTwoYears leaves each default installation alone over a leap year and four changes of the clocks.
@@ -79,17 +78,17 @@ func (s backupRole) Get(ctx context.Context, key string, offset, length int64) (
 }
 
 func install(t *testing.T, janitor bool) *installation {
-	in, code := &installation{T: t}, provision.NewCode().Signer()
-	joined := roster.Roster{}
+	in, code := &installation{T: t}, setup.NewJoinCode().Signer()
+	joined := coord.Roster{}
 	joined.Settings.Recipients = []string{must(age.GenerateX25519Identity()).Recipient().String()}
 	var all []*installed
 	join := func(name string, st store.Store) *installed {
 		dir := t.TempDir()
-		files := must(provision.Files(provision.Answers{
+		files := must(setup.Files(setup.Answers{
 			Store: "s3://backups/prod", Shared: &joined.Settings, RosterKey: code.Key().String(),
 			Janitor: name == "janitor",
 		}, []byte("trust: {key_file: "+dir+"/key}\nclusters: [{snapshot: {timezone: Europe/Berlin}}]")))
-		i := slices.IndexFunc(files, func(f provision.File) bool { return f.Path == config.DefaultPath })
+		i := slices.IndexFunc(files, func(f setup.File) bool { return f.Path == config.DefaultPath })
 		path := filepath.Join(dir, "steward.yaml")
 		in.check(os.WriteFile(path, files[i].Content, 0o600))
 		m := &installed{name: name, cfg: must(config.Resolve(config.Options{Path: path, NoEtcd: true}))}
@@ -107,7 +106,7 @@ func install(t *testing.T, janitor bool) *installation {
 		in.janitor, st = join("janitor", st), backupRole{st}
 	}
 	in.masters = []*installed{join("m1", st), join("m2", st), join("m3", st)}
-	in.check(roster.Replace(t.Context(), all[0].repo.Documents(), code, &joined))
+	in.check(coord.ReplaceRoster(t.Context(), all[0].repo.Documents(), code, &joined))
 	for _, m := range all {
 		must(m.repo.Signers().Apply(t.Context()))
 	}
@@ -159,7 +158,7 @@ func (in *installation) record(m *installed) {
 		in.check(m.repo.PutSegment(in.Context(), s, repotest.Source([]byte("age-encryption.org/v1\n"+s.Key))))
 	}
 	in.check(m.repo.Marks().PutRecorded(in.Context(),
-		marks.Recorded{Timeline: yearsLine, Highest: rev, Through: rev, Time: now, Host: m.name}))
+		coord.Recorded{Timeline: yearsLine, Highest: rev, Through: rev, Time: now, Host: m.name}))
 }
 
 func (in *installation) prune(m *installed) {

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"syscall"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/keyscmd"
 	"etcd-steward/cmd/steward/internal/kubecmd"
-	"etcd-steward/cmd/steward/internal/maintaincmd"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovercmd"
@@ -21,7 +21,6 @@ import (
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/cmd/steward/internal/tlscmd"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plaintext"
 )
@@ -65,7 +64,7 @@ func Tree(o Options) *command.Tree {
 		forTask("to maintain the cluster",
 			membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
 			tlscmd.Command(), plancmd.Command(kinds...), backupcmd.Pause(),
-			maintaincmd.Defrag(), maintaincmd.Compact(), maintaincmd.Alarm(), maintaincmd.Nospace()),
+			membercmd.DefragCommand(), membercmd.CompactCommand(), membercmd.AlarmCommand(), membercmd.NospaceCommand()),
 		forTask("to investigate",
 			healthcmd.Doctor(), healthcmd.Fleet(), healthcmd.Audit(), setupcmd.Config(), versionCommand()),
 	)...)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 )
 
 // typedLine is what the words before the cursor say.

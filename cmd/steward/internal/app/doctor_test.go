@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/membership/health/doctor"
+	"etcd-steward/internal/host/doctor"
 )
 
 // TestDoctorNamesCommands checks that every steward command in the doctor's advice exists.

@@ -10,8 +10,8 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 )
 
 func outputOf(t *testing.T, line string) string {
@@ -72,7 +72,7 @@ func TestExamples(t *testing.T) {
 			}
 			own = true
 			for _, word := range args {
-				f := c.Flag(argv.Name(word))
+				f := c.Flag(input.FlagName(word))
 				if strings.HasPrefix(word, "--") && f != nil && !slices.Contains(c.Shown(), f) {
 					t.Errorf("%s: an example uses %s, which the help does not list", c.Path(), word)
 				}

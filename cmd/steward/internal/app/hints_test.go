@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 var (
@@ -70,7 +70,7 @@ func checkFormat(tree *command.Tree, format string) error {
 	for word := range strings.FieldsSeq(format) {
 		hasVerb := strings.Contains(word, "%")
 		isValue := strings.HasPrefix(before, "-") && !strings.Contains(before, "=") &&
-			tree.TakesValue(argv.Name(before))
+			tree.TakesValue(input.FlagName(before))
 		switch before = word; {
 		case isValue && (hasVerb || word == strings.ToUpper(word)):
 			args = append(args, "0")

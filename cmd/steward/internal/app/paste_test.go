@@ -11,13 +11,12 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 const flagsOfRun = "--store /nowhere/backups --s3-endpoint https://s3.example --s3-region far"
@@ -82,7 +81,7 @@ func TestEveryCommandCanBePasted(t *testing.T) {
 			page.Line("hint: %s", advice)
 			screens := []*term.Page{page, call.Page()}
 			found := health.Judge(health.Input{Unrestorable: fail.Hint(errors.New("refused"), advice)})
-			screen.PrintFindings(screens[1], call.CompleteFindings(found))
+			command.PrintFindings(screens[1], call.CompleteFindings(found))
 			for _, c := range call.Complete(advice).Commands() {
 				for _, printed := range screens {
 					if !strings.Contains(continuation.ReplaceAllString(printed.String(), " "), c.String()) {

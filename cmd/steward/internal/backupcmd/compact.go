@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
@@ -97,7 +96,7 @@ func compactText(out *backup.Compacted) string {
 }
 
 // provenBy returns how much of a snapshot is proven by the hash of a cluster member.
-func provenBy(p *manifest.MemberProof, rev object.Revision) string {
+func provenBy(p *object.MemberProof, rev object.Revision) string {
 	if p == nil {
 		return "proven by checksums only: the change log has no member's hash to compare with"
 	}

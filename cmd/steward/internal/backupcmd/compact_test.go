@@ -4,13 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 )
 
 // TestProvenBy checks that a hash of an early revision is not presented as a proof of later segments.
 func TestProvenBy(t *testing.T) {
-	p := &manifest.MemberProof{
+	p := &object.MemberProof{
 		Revision: 1, HashKV: 7, MemberID: "000000000000000a",
 		Time: time.Date(2026, 11, 20, 6, 0, 0, 0, time.UTC),
 	}

@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
@@ -65,7 +65,7 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	job.To, err = o.to.openRepository(ctx, s, job.From)
-	if err != nil && (job.To == nil || !errors.Is(err, sealed.ErrDamaged)) { // the copy repairs its identity
+	if err != nil && (job.To == nil || !errors.Is(err, object.ErrDamaged)) { // the copy repairs its identity
 		return err
 	}
 	job.Progress = s.Bars.Update

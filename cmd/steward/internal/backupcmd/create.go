@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"etcd-steward/backup"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -72,7 +72,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	begun := time.Now()
-	if s.Given(&s.Flags.Store) && provision.CreateLocal(s.Config.Store) {
+	if s.Given(&s.Flags.Store) && setup.CreateLocal(s.Config.Store) {
 		s.Note("created %s; it is lost with this machine, so keep a copy elsewhere", s.Config.Store)
 	}
 	if err := o.checkNeeds(s); err != nil {
@@ -92,7 +92,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if o.adopt && o.file.Name == "" {
 		acceptFounding(s, m)
 	}
-	var kept keep.Keep
+	var kept retention.Keep
 	if o.keep.length > 0 {
 		r, err := s.IntactRepository(ctx)
 		if err == nil {
@@ -105,7 +105,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if o.setAside != "" {
 		defer s.Alert("the file does not count as a backup: %s; only --id %s selects it", o.setAside, m.ID)
-	} else if !o.afterBreak && !lineage.IsImport(m) {
+	} else if !o.afterBreak && !timeline.IsImport(m) {
 		defer command.NoteHowToRestore(s, m)
 	}
 	err = s.Answer(m, func(p *term.Page) {
@@ -116,14 +116,14 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 			keptLine(p, kept)
 		}
 	})
-	if err == nil && o.failOnBreak && (o.afterBreak || lineage.IsVariant(m)) {
+	if err == nil && o.failOnBreak && (o.afterBreak || timeline.IsVariant(m)) {
 		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
 	}
 	return err
 }
 
 // acceptFounding keeps the acceptance on this master too, where it also holds while the store is down.
-func acceptFounding(s *command.Session, adopted *manifest.Manifest) {
+func acceptFounding(s *command.Session, adopted *object.Manifest) {
 	m := s.Machine()
 	e, err := m.Named(s.EtcdName())
 	if err != nil || e == nil {
@@ -153,12 +153,12 @@ func (o *createOptions) checkFlags(c *command.Call) error {
 }
 
 // Create takes a backup as `steward backup create` does without flags of its own, and prints no result.
-func Create(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+func Create(ctx context.Context, s *command.Session) (*object.Manifest, error) {
 	command.BoundMemory()
 	return new(createOptions).takeSnapshot(ctx, s)
 }
 
-func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*object.Manifest, error) {
 	job, err := s.CreateOptions(ctx)
 	if err != nil {
 		return nil, err
@@ -176,10 +176,10 @@ func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*
 	return m, nil
 }
 
-func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*object.Manifest, error) {
 	f, err := o.file.Open(ctx, s)
 	if err != nil {
-		return nil, anyfile.Wanting(err)
+		return nil, foreign.Wanting(err)
 	}
 	defer f.Close()
 	s.Note("importing %s", f)

@@ -8,17 +8,16 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/foreign/crondir"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/crondir"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -37,7 +36,7 @@ const (
 type dirImport struct {
 	session  *command.Session
 	job      backup.ImportOptions
-	archive  *lineage.Archive
+	archive  *timeline.Archive
 	skipHash bool
 	listed   time.Time
 }
@@ -56,11 +55,11 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 		return err
 	}
 	defer release()
-	inv, err := inventory.OfBackups(held, d.job.Repo)
+	inv, err := timeline.InventoryOfBackups(held, d.job.Repo)
 	if err != nil {
 		return err
 	}
-	if d.archive, err = lineage.ReadArchive(held, d.job.Repo, inv.Catalog); err != nil {
+	if d.archive, err = timeline.ReadArchive(held, d.job.Repo, inv.Catalog); err != nil {
 		return err
 	}
 	report := &dirReport{Directory: o.dir, Files: []fileReport{}}
@@ -74,7 +73,7 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 		report.add(s.Call, r)
 	}
 	report.excuseMembers()
-	if err := keep.Guesses(held, d.job.Repo.Documents(), report.markGuesses(d.archive)...); err != nil {
+	if err := retention.KeepGuesses(held, d.job.Repo.Documents(), report.markGuesses(d.archive)...); err != nil {
 		return err
 	}
 	return report.conclude(s, len(inv.Catalog.Backups()) > 0)
@@ -82,14 +81,14 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 
 // holdImport keeps a second import out, which would overwrite the dates that this one notes.
 func holdImport(ctx context.Context, r *repo.Repo) (held context.Context, release func(), _ error) {
-	l, outcome, err := lease.Take(ctx, r.Store(), importLease,
-		lease.Claim{Holder: command.Hostname(), Tick: time.Now(), TTL: importLeaseTTL})
+	l, outcome, err := coord.TakeLease(ctx, r.Store(), importLease,
+		coord.LeaseClaim{Holder: command.Hostname(), Tick: time.Now(), TTL: importLeaseTTL})
 	switch {
 	case errors.Is(err, store.Unsupported): // a store without conditional writes has no leases
 		return ctx, func() {}, nil
 	case err != nil:
 		return nil, nil, err
-	case outcome != lease.Mine:
+	case outcome != coord.LeaseMine:
 		return nil, nil, fail.Refused(fmt.Errorf("another import is running on %s", l.Status().Holder),
 			"wait until it ends; if it was killed, try again in a minute")
 	}
@@ -151,13 +150,13 @@ func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport
 	if err != nil {
 		return r, err
 	}
-	return r.stored(fileImported, lineage.NewArchivedFile(m, facts)), nil
+	return r.stored(fileImported, timeline.NewArchivedFile(m, facts)), nil
 }
 
 // judgeFailure tells a damaged snapshot from an unfinished one, and from a file that never was one.
 func (d *dirImport) judgeFailure(ctx context.Context, f crondir.File, failure error) (fileReport, error) {
 	r := fileReport{File: f.Name, Result: fileIgnored}
-	if errors.Is(failure, anyfile.ErrNoDatabase) && !anyfile.ClaimsSnapshot(f.Name) {
+	if errors.Is(failure, foreign.ErrNoDatabase) && !foreign.ClaimsSnapshot(f.Name) {
 		r.Reason = "not a snapshot"
 		return r, nil
 	}
@@ -175,7 +174,7 @@ func (d *dirImport) judgeFailure(ctx context.Context, f crondir.File, failure er
 		r.Result = fileFailed
 		r.Reason = term.Clean(failure.Error())
 		r.advice = fail.AdviceOf(failure)
-		if errors.Is(failure, anyfile.ErrFormat) { // a pipe would lose the date
+		if errors.Is(failure, foreign.ErrFormat) { // a pipe would lose the date
 			r.advice = hint.Plain("unpack or decrypt it into a directory, keep its date, and import that directory")
 		}
 	}

@@ -7,12 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/foreign/crondir"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/crondir"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -49,12 +47,12 @@ type fileReport struct {
 	entry  crondir.File
 }
 
-func (r fileReport) stored(result fileResult, f lineage.ArchivedFile) fileReport {
+func (r fileReport) stored(result fileResult, f timeline.ArchivedFile) fileReport {
 	r.Result = result
 	r.ID = f.Entry.ID
 	r.Revision = f.Entry.Revision
 	r.FileTime, r.DatedBy, r.IsGuess = f.Time, f.Basis, f.IsGuess()
-	r.KeptUntil = f.Entry.ID.Time().Add(archived.KeptFor).UTC()
+	r.KeptUntil = f.Entry.ID.Time().Add(object.ArchiveKeptFor).UTC()
 	return r
 }
 
@@ -67,7 +65,7 @@ type dirReport struct {
 func (d *dirReport) add(c *command.Call, r fileReport) {
 	d.Files = append(d.Files, r)
 	if r.Result == fileImported {
-		c.Note("imported %s: revision %d of %s", r.File, r.Revision, archived.Date(r.FileTime, r.IsGuess))
+		c.Note("imported %s: revision %d of %s", r.File, r.Revision, object.FormatFileDate(r.FileTime, r.IsGuess))
 	}
 	if !r.FormerTime.IsZero() {
 		c.Note("corrected the date of %s: %s, not %s", r.File, term.Time(r.FileTime), term.Time(r.FormerTime))
@@ -75,8 +73,8 @@ func (d *dirReport) add(c *command.Call, r fileReport) {
 }
 
 // markGuesses returns the stored files whose dates are guesses. A later file can show that, or correct it.
-func (d *dirReport) markGuesses(a *lineage.Archive) (guessed []object.SnapshotID) {
-	byID := map[object.SnapshotID]lineage.ArchivedFile{}
+func (d *dirReport) markGuesses(a *timeline.Archive) (guessed []object.SnapshotID) {
+	byID := map[object.SnapshotID]timeline.ArchivedFile{}
 	for _, f := range a.Files {
 		if byID[f.Entry.ID] = f; f.IsGuess() {
 			guessed = append(guessed, f.Entry.ID)
@@ -133,7 +131,7 @@ func (d *dirReport) print(p *term.Page) {
 	if n := len(d.with(fileKnown)); n > 0 {
 		fields = append(fields, "Skipped", term.Counted(n, "file", "files")+" that the store already has")
 	}
-	fields = append(fields, screen.Repeated("Ignored", describeByReason(d.with(fileIgnored)))...)
+	fields = append(fields, command.RepeatedFields("Ignored", describeByReason(d.with(fileIgnored)))...)
 	var failures []string
 	for _, r := range d.with(fileFailed) {
 		if strings.Contains(r.Reason, r.File) {
@@ -142,7 +140,7 @@ func (d *dirReport) print(p *term.Page) {
 			failures = append(failures, r.File+": "+r.Reason)
 		}
 	}
-	fields = append(fields, screen.Repeated("FAILED", failures)...)
+	fields = append(fields, command.RepeatedFields("FAILED", failures)...)
 	stored := d.with(fileImported, fileKnown)
 	dated := slices.DeleteFunc(slices.Clone(stored), func(r fileReport) bool { return r.IsGuess })
 	if len(dated) > 0 {
@@ -154,7 +152,7 @@ func (d *dirReport) print(p *term.Page) {
 				first.KeptUntil.Format(time.DateOnly)))
 	}
 	if guessed := d.undated(); len(guessed) > 0 {
-		fields = append(fields, screen.Repeated("Undated", append(describeByReason(guessed), keptUntilReleased))...)
+		fields = append(fields, command.RepeatedFields("Undated", append(describeByReason(guessed), keptUntilReleased))...)
 	}
 	if len(stored) > 0 {
 		fields = append(fields, "Restore", "only with --id; the default restore point is unchanged")

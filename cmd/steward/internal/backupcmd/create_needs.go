@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"

@@ -8,13 +8,13 @@ import (
 	"strconv"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/compactcopy"
-	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -86,7 +86,7 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 			return restore.BumpFor(ctx, job.Repo, at, requested)
 		}
 	}
-	ctx, segments := segmentcache.With(ctx, anyfile.TempDir())
+	ctx, segments := repo.WithSegmentCache(ctx, foreign.TempDir())
 	defer segments.Close()
 	q := source.Request{Use: source.Restoring, Point: at, Flags: &o.point}
 	from, err := source.View(ctx, s, &q)
@@ -123,7 +123,7 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 			s.Note("%s", line)
 		}
 	}
-	if warning := compactcopy.QuotaWarning(out.Bytes, s.Quota(), out.History,
+	if warning := dbfile.QuotaWarning(out.Bytes, s.Quota(), out.History,
 		"with --bump-revision auto"); warning != "" {
 		s.Alert("%s", warning)
 	}

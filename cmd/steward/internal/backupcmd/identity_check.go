@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/restore/drill"
+	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/drill"
 )
 
 func identityCheckCommand() *command.Spec {
@@ -44,7 +44,7 @@ func identityCheck(ctx context.Context, s *command.Session) error {
 	if !m.Object.Encrypted() {
 		return s.Usage("the newest backup, %s, is not encrypted: it needs no identity", m.ID)
 	}
-	check := marks.IdentityCheck{At: time.Now().UTC(), Host: command.Hostname(), Snapshot: m.ID}
+	check := coord.IdentityCheck{At: time.Now().UTC(), Host: command.Hostname(), Snapshot: m.ID}
 	if err := r.Marks().PutIdentityCheck(ctx, check); err != nil {
 		return fail.Hint(fmt.Errorf("the identity opens backup %s, but that is not recorded: %w", m.ID, err),
 			"allow writing to coordination/identities/ (the role restore of docs/reference/security.md)")

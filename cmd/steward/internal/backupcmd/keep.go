@@ -10,16 +10,15 @@ import (
 	"unicode/utf8"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/human"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -69,7 +68,7 @@ var onlyM = regexp.MustCompile(`^\s*[\d.]+\s*m\s*$`)
 
 func (o *keepOptions) check(c *command.Call) (err error) {
 	flag := c.FlagName(&o.typed)
-	if o.length, err = human.ParseDuration(o.typed); !c.Given(&o.typed, &o.note) {
+	if o.length, err = input.ParseDuration(o.typed); !c.Given(&o.typed, &o.note) {
 		return nil
 	}
 	switch {
@@ -81,8 +80,8 @@ func (o *keepOptions) check(c *command.Call) (err error) {
 		return c.Usage("%s: duration %q is ambiguous: write minutes as min, and months in days", flag, o.typed)
 	case o.length < time.Minute:
 		return c.Usage("%s %s: want a minute or more, as in 90d", flag, o.typed)
-	case !utf8.ValidString(o.note) || utf8.RuneCountInString(o.note) > keep.NoteMax:
-		return c.Usage("--note: want at most %d characters, in UTF-8", keep.NoteMax)
+	case !utf8.ValidString(o.note) || utf8.RuneCountInString(o.note) > retention.KeepNoteMax:
+		return c.Usage("--note: want at most %d characters, in UTF-8", retention.KeepNoteMax)
 	}
 	return nil
 }
@@ -106,17 +105,17 @@ func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // put keeps a backup, and returns the keep that is then in force, which may be an earlier and longer one.
-func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo, m *manifest.Manifest) (
-	keep.Keep, error,
+func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo, m *object.Manifest) (
+	retention.Keep, error,
 ) {
 	id, now := m.ID, time.Now()
-	k := keep.Keep{ID: id, At: now, Until: now.Add(o.length), Note: o.note}
+	k := retention.Keep{ID: id, At: now, Until: now.Add(o.length), Note: o.note}
 	err := pruning.Keep(ctx, r, m, k, func() { s.Note("a prune is running; waiting up to a minute for it") })
 	if err != nil {
 		return k, err
 	}
-	kept, err := keep.InForce(ctx, r.Documents(), now)
-	i := slices.IndexFunc(kept, func(k keep.Keep) bool { return k.ID == id })
+	kept, err := retention.KeepsInForce(ctx, r.Documents(), now)
+	i := slices.IndexFunc(kept, func(k retention.Keep) bool { return k.ID == id })
 	if i < 0 {
 		return k, cmp.Or(err, errors.New("the store does not list the keep, or this machine's key is revoked"))
 	}
@@ -133,14 +132,14 @@ func release(ctx context.Context, s *command.Session) error {
 	}
 	// A whole ID needs no manifest, so that the keep of a lost backup can be released too.
 	id := command.BackupID(s.Arg(0))
-	if has, _ := keep.List(ctx, r.Documents(), id); len(has) == 0 || has[0].ID != id {
+	if has, _ := retention.ListKeeps(ctx, r.Documents(), id); len(has) == 0 || has[0].ID != id {
 		_, d, err := describeNamed(ctx, s)
 		if err != nil {
 			return err
 		}
 		id = d.Manifest.ID
 	}
-	released, err := keep.Release(ctx, r.Documents(), id, time.Now())
+	released, err := retention.ReleaseKeeps(ctx, r.Documents(), id, time.Now())
 	if errors.Is(err, store.Denied) {
 		return fail.Hint(err, hint.Plain("use the keys of the janitor role (docs/reference/security.md)"))
 	}
@@ -168,7 +167,7 @@ func release(ctx context.Context, s *command.Session) error {
 
 // releaseGuess reports whether a backup is a file whose date is a guess, and lets the next prune remove it.
 func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id object.SnapshotID) (bool, error) {
-	guessed, err := lineage.Guessed(ctx, r)
+	guessed, err := timeline.GuessedFiles(ctx, r)
 	if err != nil || !slices.Contains(guessed, id) {
 		return false, err
 	}
@@ -179,16 +178,18 @@ func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id obje
 	if r.Trust().IsOutsider() { // a janitor can be one, so this is no refusal
 		s.Alert("other machines do not trust this one, so only its own prune removes the file")
 	}
-	return true, keep.NoteRelease(ctx, r.Documents(), id, time.Now())
+	return true, retention.NoteRelease(ctx, r.Documents(), id, time.Now())
 }
 
-func keptLine(p *term.Page, k keep.Keep) { p.Line("%s is kept until %s", k.ID, term.Time(k.Until)) }
+func keptLine(p *term.Page, k retention.Keep) {
+	p.Line("%s is kept until %s", k.ID, term.Time(k.Until))
+}
 
 // listKept returns the kept backups that the store has, and warns of the others.
-func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog) ([]keep.Keep, error) {
-	kept, err := keep.InForce(ctx, r.Documents(), time.Now())
-	return slices.DeleteFunc(kept, func(k keep.Keep) bool {
-		e, _ := lineage.WithArchive(c).Find(k.ID)
+func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog) ([]retention.Keep, error) {
+	kept, err := retention.KeepsInForce(ctx, r.Documents(), time.Now())
+	return slices.DeleteFunc(kept, func(k retention.Keep) bool {
+		e, _ := timeline.WithArchive(c).Find(k.ID)
 		if !e.Complete() {
 			s.Alert("backup %s was to be kept until %s, and is missing", k.ID, term.Time(k.Until))
 		}
@@ -197,7 +198,7 @@ func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Cat
 }
 
 // keptTable shows all kept backups, since they are usually older than those that are listed.
-func keptTable(p *term.Page, kept []keep.Keep) {
+func keptTable(p *term.Page, kept []retention.Keep) {
 	t := term.NewTable("kept", "+time", "until", "+signed by", "~note")
 	for _, k := range kept {
 		if k.NoteLost {

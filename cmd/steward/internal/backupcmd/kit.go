@@ -10,11 +10,10 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -50,7 +49,7 @@ details.`,
 
 // listedKit is a kit in a list.
 type listedKit struct {
-	*kits.Kit
+	*kit.Manifest
 	Signed trust.Verdict `json:"signed"`
 }
 
@@ -59,7 +58,7 @@ func listKits(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	found, err := kits.Of(r.Documents()).All(ctx)
+	found, err := kit.StoreOf(r.Documents()).All(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +77,7 @@ func listKits(ctx context.Context, s *command.Session) error {
 
 // storedKit is the outcome for one repository.
 type storedKit struct {
-	*kits.Kit
+	*kit.Manifest
 	Store   string        `json:"store"`
 	Stored  bool          `json:"stored"` // false: the newest version is the same
 	Files   int           `json:"files"`
@@ -92,7 +91,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	err := o.storeKits(ctx, s)
 	if o.optional && (errors.Is(err, kit.ErrNothing) || errors.Is(err, kit.ErrHeld) ||
-		errors.Is(err, kits.ErrUnencrypted)) {
+		errors.Is(err, kit.ErrUnencrypted)) {
 		s.Note("no node kit stored: %v", err)
 		return nil
 	}
@@ -166,7 +165,7 @@ func putKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cl
 		return out, err
 	}
 	out = storedKit{Store: r.Store().String(), Files: k.Files(), Missing: k.Missing}
-	out.Kit, out.Stored, err = kits.Of(r.Documents()).Put(ctx, command.Hostname(), archive, to, time.Now())
+	out.Manifest, out.Stored, err = kit.StoreOf(r.Documents()).Put(ctx, command.Hostname(), archive, to, time.Now())
 	return out, err
 }
 

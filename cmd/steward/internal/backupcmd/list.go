@@ -9,16 +9,15 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // notesMax is how many notes of one kind are printed; -o json has all.
@@ -30,7 +29,7 @@ type listOptions struct {
 }
 
 func listCommand() *command.Spec {
-	o := &listOptions{last: screen.ShownByDefault}
+	o := &listOptions{last: command.DefaultRows}
 	return &command.Spec{
 		Name:    "list",
 		Summary: "list what can be restored",
@@ -85,13 +84,13 @@ func backupList(ctx context.Context, s *command.Session, last int) error {
 		Standby  *health.Standby  `json:"standby,omitempty"`
 		Findings []health.Finding `json:"findings,omitempty"`
 		Archive  *archiveListing  `json:"archive,omitempty"`
-		Kept     []keep.Keep      `json:"kept,omitempty"`
+		Kept     []retention.Keep `json:"kept,omitempty"`
 	}{l, here, j.findings, j.archive, j.kept}, func(p *term.Page) {
 		backupTable(p, l, j.history, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
-		screen.DrillsLine(p, l.Drills, time.Now())
-		screen.StandbyLine(p, here, time.Now())
+		command.DrillsLine(p, l.Drills, time.Now())
+		command.StandbyLine(p, here, time.Now())
 		keptTable(p, j.kept)
 		archiveTable(p, j.archive)
 		printListFindings(p, j.findings)
@@ -124,7 +123,7 @@ func nothingToRestore(l *backup.Listing, archive *archiveListing) error {
 		"nothing to restore from in %s", l.Store)
 }
 
-func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.Time) {
+func backupTable(p *term.Page, l *backup.Listing, h *timeline.History, now time.Time) {
 	if len(l.Backups) == 0 {
 		return
 	}
@@ -136,17 +135,17 @@ func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.T
 	t := term.NewTable("id", when, age, ">revision", "+>size", "+>stored", "+>keys", "+etcd",
 		"+timeline", "verified", "+signed by", "+locked until", "problem", "+made from", "~in")
 	for _, b := range byOwnDates(l.Backups, imports) {
-		size, keys, timeline, locked, problem := "", "", "", "", ""
+		size, keys, timelineText, locked, problem := "", "", "", "", ""
 		if b.Size > 0 {
 			size, keys = term.Bytes(b.Size), term.Count(b.Keys)
 		}
 		if l.Timelines > 1 {
-			timeline = b.Timeline.String()
+			timelineText = b.Timeline.String()
 		}
 		if !b.LockedUntil.IsZero() {
 			locked = term.Time(b.LockedUntil)
 		}
-		imported := slices.IndexFunc(imports, func(i lineage.Import) bool { return i.ID == b.ID })
+		imported := slices.IndexFunc(imports, func(i timeline.Import) bool { return i.ID == b.ID })
 		if b.Problem != "" {
 			if problem = "BAD"; b.Unreadable {
 				problem = verify.ResultUnreadable
@@ -165,19 +164,19 @@ func backupTable(p *term.Page, l *backup.Listing, h *lineage.History, now time.T
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
-		verified := screen.LastVerified(screen.WithDrills(b, l.Drills), h.Confirmation(b.ID), now)
+		verified := command.LastVerified(command.VerificationWithDrills(b, l.Drills), h.Confirmation(b.ID), now)
 		if b.Signed.State == trust.Revoked {
 			verified = "REVOKED"
 		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
-			keys, b.EtcdVersion, timeline, verified, b.Signed, locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
+			keys, b.EtcdVersion, timelineText, verified, b.Signed, locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }
 
 // byOwnDates gives imported files their own dates in place of the time of their import, and moves them there.
 // Those dates are guesses, so the files of one cluster follow their revisions.
-func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup {
+func byOwnDates(rows []verify.Backup, imports []timeline.Import) []verify.Backup {
 	rows = slices.Clone(rows)
 	for _, file := range imports {
 		from := slices.IndexFunc(rows, func(b verify.Backup) bool { return b.ID == file.ID })
@@ -194,12 +193,12 @@ func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup 
 		rows = slices.Insert(rows, to, row)
 	}
 	slices.Reverse(rows)
-	archived.Order(rows, func(b verify.Backup) archived.Position {
-		isFile := func(f lineage.Import) bool { return f.ID == b.ID && f.IsSupplied() }
+	object.OrderFiles(rows, func(b verify.Backup) object.FilePosition {
+		isFile := func(f timeline.Import) bool { return f.ID == b.ID && f.IsSupplied() }
 		if !slices.ContainsFunc(imports, isFile) {
-			return archived.Position{}
+			return object.FilePosition{}
 		}
-		return archived.Position{Cluster: b.Timeline.Cluster.String(), Revision: b.Revision, IsGuess: true}
+		return object.FilePosition{Cluster: b.Timeline.Cluster.String(), Revision: b.Revision, IsGuess: true}
 	})
 	slices.Reverse(rows)
 	return rows

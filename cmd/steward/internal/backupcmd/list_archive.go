@@ -8,10 +8,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -34,11 +33,11 @@ type archiveRow struct {
 
 // listArchive returns nil if the repository has no archive.
 func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*archiveListing, error) {
-	a, err := lineage.ReadArchive(ctx, r, c)
+	a, err := timeline.ReadArchive(ctx, r, c)
 	if err != nil || len(a.Files) == 0 {
-		return nil, sealed.ExceptRefusal(err) // the list must still show which IDs can be restored
+		return nil, object.ExceptRefusal(err) // the list must still show which IDs can be restored
 	}
-	if err := lineage.OrderFiles(ctx, r, a.Files); err != nil {
+	if err := timeline.OrderFiles(ctx, r, a.Files); err != nil {
 		return nil, err
 	}
 	l := new(archiveListing)
@@ -48,8 +47,8 @@ func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (
 	shown := a.Files[l.Older:]
 	slices.Reverse(shown)
 	l.Files = make([]archiveRow, len(shown))
-	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f lineage.ArchivedFile) (err error) {
-		until := f.Entry.Time().Add(archived.KeptFor)
+	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f timeline.ArchivedFile) (err error) {
+		until := f.Entry.Time().Add(object.ArchiveKeptFor)
 		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, IsGuess: f.IsGuess(), KeptUntil: until}
 		l.Files[i].Backup, err = verify.Inspect(ctx, r, c, f.Entry)
 		return err
@@ -73,7 +72,7 @@ func archiveTable(p *term.Page, l *archiveListing) {
 		if f.IsGuess {
 			until = "released"
 		}
-		t.Row(f.ID, archived.Date(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size),
+		t.Row(f.ID, object.FormatFileDate(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size),
 			term.Count(f.Keys), f.EtcdVersion, until, problem, term.Shortened(f.File, room))
 	}
 	if p.String() != "" {

@@ -8,21 +8,20 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/copies"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // listMerged is backup list for a store with copies. A store that cannot be listed is a warning, as long as
 // another one can.
 func listMerged(ctx context.Context, s *command.Session, last int) error {
 	names := command.StoreNames(s)
-	all, errs := make([]copies.Listed, len(names)), make([]error, len(names))
+	all, errs := make([]backup.Listed, len(names)), make([]error, len(names))
 	sessions := make([]*command.Session, len(names))
 	for i, name := range names {
 		all[i].Name, sessions[i] = name, command.InStore(s, name)
@@ -46,17 +45,17 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	m := copies.Merge(all, last)
+	m := backup.Merge(all, last)
 	if m.Store != "" {
 		if err := s.Answer(struct {
-			*copies.Merged
+			*backup.Merged
 			Findings []health.Finding `json:"findings,omitempty"`
 			Archive  *archiveListing  `json:"archive,omitempty"`
-			Kept     []keep.Keep      `json:"kept,omitempty"`
+			Kept     []retention.Keep `json:"kept,omitempty"`
 		}{m, j.findings, j.archive, j.kept}, func(p *term.Page) {
 			mergedPage(p, m, j.history, time.Now())
-			screen.DrillsLine(p, m.Drills, time.Now())
-			screen.StandbyLine(p, command.StandbyStatus(s), time.Now())
+			command.DrillsLine(p, m.Drills, time.Now())
+			command.StandbyLine(p, command.StandbyStatus(s), time.Now())
 			keptTable(p, j.kept)
 			archiveTable(p, j.archive)
 			printListFindings(p, j.findings)
@@ -81,7 +80,7 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 	return nothingToRestore(&m.Listing, j.archive)
 }
 
-func mergedPage(p *term.Page, m *copies.Merged, h *lineage.History, now time.Time) {
+func mergedPage(p *term.Page, m *backup.Merged, h *timeline.History, now time.Time) {
 	backupTable(p, &m.Listing, h, now)
 	signersLine(p, slices.Values(m.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 	for _, l := range m.Stores {

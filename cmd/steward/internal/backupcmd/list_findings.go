@@ -6,22 +6,21 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // A judgement is what `backup list` knows of a repository beside its listing.
 type judgement struct {
 	findings []health.Finding
-	history  *lineage.History // nil if it was not read
+	history  *timeline.History // nil if it was not read
 	archive  *archiveListing
-	kept     []keep.Keep
+	kept     []retention.Keep
 }
 
 // listJudged lists the last backups of a repository, with the findings that `health` has about them.
@@ -67,7 +66,7 @@ func printListFindings(p *term.Page, found []health.Finding) {
 			f.Evidence = ""
 		}
 		p.Line("")
-		p.Line("%s", screen.FindingTitle(f))
-		screen.PrintFindingDetails(p, f)
+		p.Line("%s", command.FindingTitle(f))
+		command.PrintFindingDetails(p, f)
 	}
 }

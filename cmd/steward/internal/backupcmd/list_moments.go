@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -150,7 +150,7 @@ func verifiedReach(w backup.MomentWindow, now time.Time) string {
 	if !failed.IsZero() {
 		return fmt.Sprintf("FAILED %s ago", term.Age(now.Sub(failed)))
 	}
-	return strings.TrimPrefix(screen.LogReach(w.Reach, w.To)+", "+term.Age(now.Sub(at))+" ago", ", ")
+	return strings.TrimPrefix(command.LogVerifyReach(w.Reach, w.To)+", "+term.Age(now.Sub(at))+" ago", ", ")
 }
 
 // recordedLines report the progress of recording, so that an idle cluster and a dead recorder can be

@@ -7,8 +7,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -18,16 +18,16 @@ func TestByOwnDates(t *testing.T) {
 	written := now.Add(-2 * time.Hour)
 	rows := []verify.Backup{{ID: "file", Time: now}, {ID: "streamed", Time: now.Add(-time.Hour)}}
 	for name, c := range map[string]struct {
-		file lineage.Import
+		file timeline.Import
 		row  int
 		want time.Time
 	}{
-		"supplied": {lineage.Import{}, 1, written},
-		"variant":  {lineage.Import{Member: "m2"}, 0, now},
-		"survivor": {lineage.Import{OfSurvivor: true}, 0, now},
+		"supplied": {timeline.Import{}, 1, written},
+		"variant":  {timeline.Import{Member: "m2"}, 0, now},
+		"survivor": {timeline.Import{OfSurvivor: true}, 0, now},
 	} {
 		c.file.ID, c.file.FileTime = "file", written
-		got := byOwnDates(rows, []lineage.Import{c.file})
+		got := byOwnDates(rows, []timeline.Import{c.file})
 		if got[c.row].ID != "file" || !got[c.row].Time.Equal(c.want) {
 			t.Errorf("%s: got %+v, want the file in row %d, dated %v", name, got, c.row, c.want)
 		}

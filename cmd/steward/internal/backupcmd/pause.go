@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -49,7 +49,7 @@ func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
 	switch {
 	case begins && o.end:
 		return s.Usage("--for and --end are mutually exclusive")
-	case begins && (o.length < time.Second || o.length > marks.PauseMax):
+	case begins && (o.length < time.Second || o.length > coord.PauseMax):
 		return s.Usage("--for %v: want between 1s and 24h", o.length)
 	case begins != (reason != ""):
 		return fail.New(fail.Usage, errors.New("a pause needs both --for and a reason"),
@@ -65,9 +65,9 @@ func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if !o.onlyShows(s.Call) {
 		now := time.Now()
-		p := marks.Pause{Host: command.Hostname(), At: now, Until: now.Add(o.length), Reason: reason}
+		p := coord.Pause{Host: command.Hostname(), At: now, Until: now.Add(o.length), Reason: reason}
 		err := r.Marks().PutPause(ctx, p)
-		if errors.Is(err, marks.ErrNotAHost) {
+		if errors.Is(err, coord.ErrNotAHost) {
 			return fail.Refused(err, hint.F("run it as root on a master that is in: {steward backup trust list}"))
 		}
 		if err != nil {
@@ -81,10 +81,10 @@ func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
 	return printPause(s.Call, p)
 }
 
-func printPause(c *command.Call, p marks.Pause) error {
+func printPause(c *command.Call, p coord.Pause) error {
 	var out struct {
 		Paused bool `json:"paused"`
-		*marks.Pause
+		*coord.Pause
 	}
 	if out.Paused = p.Holds(time.Now()); out.Paused {
 		out.Pause = &p

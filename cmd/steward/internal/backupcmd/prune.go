@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

@@ -7,17 +7,15 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/archived"
-	"etcd-steward/internal/backup/keep"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -53,7 +51,7 @@ func backupShow(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	fields := describe(d, time.Now())
-	kept, err := keep.InForce(ctx, r.Documents(), time.Now())
+	kept, err := retention.KeepsInForce(ctx, r.Documents(), time.Now())
 	if err != nil {
 		s.Note("not checked whether it is kept: %v", err)
 	}
@@ -79,7 +77,7 @@ func describe(d *backup.Description, now time.Time) []string {
 		auth = fmt.Sprintf("on (auth revision %d)", db.AuthRevision)
 	}
 	cluster := m.Cluster
-	if !archived.Holds(m.Timeline) {
+	if !object.IsArchive(m.Timeline) {
 		cluster += " (" + m.Timeline.Cluster.String() + ")"
 	}
 	fields := []string{
@@ -114,7 +112,7 @@ func describe(d *backup.Description, now time.Time) []string {
 	fields = append(fields, verification(d.Verified, m.Confirmation, now)...)
 	if f := d.Log; f != nil {
 		verified := "not verified yet"
-		if reach := screen.LogReach(f.Reach, f.To); reach != "" {
+		if reach := command.LogVerifyReach(f.Reach, f.To); reach != "" {
 			verified = "verified: " + reach
 		}
 		fields = append(fields, "Change log", fmt.Sprintf(
@@ -134,7 +132,7 @@ func storedObject(d *backup.Description) []string {
 		"Stored", fmt.Sprintf("%s (%d bytes) in %d blocks", term.Bytes(o.Size), o.Size, len(o.Blocks)),
 		"Object", d.Data.Store + "/" + o.Key,
 		"Object SHA-256", o.SHA256.String(),
-	}, screen.Repeated("Encrypted to", readers)...)
+	}, command.RepeatedFields("Encrypted to", readers)...)
 	locked := d.Manifest.RetainUntil
 	if locked.IsZero() {
 		locked = d.Data.LockedUntil
@@ -153,11 +151,11 @@ func signer(v trust.Verdict) string {
 	return v.String() + " " + v.Key.String()
 }
 
-func sourceMember(s manifest.Source) string {
-	if lineage.IsVariant(&manifest.Manifest{Source: s}) {
+func sourceMember(s object.Source) string {
+	if timeline.IsVariant(&object.Manifest{Source: s}) {
 		return s.MemberName + ", whose data differed from the cluster's"
 	}
-	if lineage.IsImport(&manifest.Manifest{Source: s}) {
+	if timeline.IsImport(&object.Manifest{Source: s}) {
 		return "" // a file does not say who wrote it, or whether that member had a quorum
 	}
 	role := "follower"
@@ -172,12 +170,12 @@ func sourceMember(s manifest.Source) string {
 	return text
 }
 
-func verification(v *marks.Verification, c manifest.Confirmation, now time.Time) []string {
+func verification(v *coord.Verification, c object.Confirmation, now time.Time) []string {
 	if v == nil {
 		return []string{"Verified", c.String() + ", when it was taken"}
 	}
 	fields := []string{
-		"Verified", fmt.Sprintf("%s, at %s by %s", screen.LastVerified(v, c, now), term.Time(v.At), v.Host),
+		"Verified", fmt.Sprintf("%s, at %s by %s", command.LastVerified(v, c, now), term.Time(v.At), v.Host),
 		"Problem", v.Problem,
 	}
 	if v.RestoreSeconds > 0 {

@@ -8,7 +8,6 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/backup/ability"
 )
 
 // targetStore is the store that a command writes to, beside the one that it reads.
@@ -38,11 +37,11 @@ func (t *targetStore) settings(s *command.Session) (sc, source store.Config, err
 		if sc.URL, err = s.Config.Stores().Absolute(t.url); err != nil {
 			return sc, source, s.Usage("--to: %v", err)
 		}
-		if !s.Given(&t.endpoint, &t.profile) && ability.OfURL(sc.URL).Settings == ability.S3 {
+		if !s.Given(&t.endpoint, &t.profile) && store.AbilitiesOfURL(sc.URL).Settings == store.S3Block {
 			sc.S3 = source.S3
 		}
 	}
-	if ability.OfURL(sc.URL).Settings == ability.Azure {
+	if store.AbilitiesOfURL(sc.URL).Settings == store.AzureBlock {
 		if s.Given(&t.endpoint, &t.region, &t.caFile, &t.profile) {
 			return sc, source, s.Usage("the --to-s3 flags do not apply to %s", sc.URL)
 		}
@@ -83,7 +82,7 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 	}
 	to, err := s.OpenRepository(ctx, st, from.Cluster())
 	if to != nil && to.Store().String() == from.Store().String() &&
-		(ability.OfURL(sc.URL).Mounted || sc.S3.Endpoint == source.S3.Endpoint &&
+		(store.AbilitiesOfURL(sc.URL).Mounted || sc.S3.Endpoint == source.S3.Endpoint &&
 			sc.Azure.ServiceURL() == source.Azure.ServiceURL()) {
 		return nil, s.Usage("--to %s is the store to copy from", st)
 	}

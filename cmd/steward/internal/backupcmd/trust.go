@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
-	"etcd-steward/backup/trust/keyfile"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -59,8 +58,8 @@ func trustList(ctx context.Context, s *command.Session) error {
 	}
 	all := known.all
 	defer known.adviseOnUnverified()
-	joined, _ := roster.Hosts(ctx, known.repo.Documents()) // they only choose a label
-	earlier := provision.SortHosts(ctx, known.repo, joined).Earlier
+	joined, _ := coord.RosterHosts(ctx, known.repo.Documents()) // they only choose a label
+	earlier := setup.SortHosts(ctx, known.repo, joined).Earlier
 	if err := s.Answer(all, func(p *term.Page) {
 		t := term.NewTable("host", "key", "signs", "state")
 		for _, signer := range all {
@@ -235,12 +234,12 @@ func (s *signers) operatorKey() (*trust.Signer, error) {
 		return nil, fail.New(fail.Usage, errors.New("no directory for the operator key: HOME is not set"),
 			"set trust.operator_key_file in the configuration")
 	}
-	return keyfile.LoadOrCreate(s.Config.Trust.OperatorKeyFile)
+	return trust.LoadOrCreateSigner(s.Config.Trust.OperatorKeyFile)
 }
 
 // pinnedOperator returns the user's operator key if the configuration pins it, and otherwise nil.
 func (s *signers) pinnedOperator() *trust.Signer {
-	key, err := keyfile.Load(s.Config.Trust.OperatorKeyFile)
+	key, err := trust.LoadSigner(s.Config.Trust.OperatorKeyFile)
 	if err != nil || !slices.Contains(s.repo.Trust().Ring.Operators(), key.Key()) {
 		return nil
 	}

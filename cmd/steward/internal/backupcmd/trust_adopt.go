@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/backup/review"
+	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -46,12 +46,12 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 		return fail.New(fail.Wanting, fmt.Errorf("no backup found in %s", r.Store()),
 			hint.F("check --store and --cluster: {steward config show}"))
 	}
-	v, err := review.Read(ctx, r, ids, s.Bars.Update)
+	v, err := verify.ReviewUnsigned(ctx, r, ids, s.Bars.Update)
 	if err != nil {
 		return hintAdoptionRole(err)
 	}
 	page := func(p *term.Page) { reviewPage(p, v) }
-	if review.Count(review.Intact, v.Backups, v.Segments) > 0 && !s.Flags.DryRun {
+	if verify.CountReviewed(verify.ReviewIntact, v.Backups, v.Segments) > 0 && !s.Flags.DryRun {
 		if err := s.Preview(page); err != nil {
 			return err
 		}
@@ -60,25 +60,25 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 			return hintAdoptionRole(err)
 		}
 		page = func(p *term.Page) {
-			p.Line("Adopted %s. They count wherever this key is trusted:", countReviewed(v, review.Intact))
+			p.Line("Adopted %s. They count wherever this key is trusted:", countReviewed(v, verify.ReviewIntact))
 			p.Line("  %s", pin)
 		}
 	}
 	if err := s.Answer(v, page); err != nil {
 		return err
 	}
-	if n := review.Count(review.Damaged, v.Backups, v.Segments); n > 0 {
+	if n := verify.CountReviewed(verify.ReviewDamaged, v.Backups, v.Segments); n > 0 {
 		return command.Wanting(hint.F("delete nothing; take a good backup now: {steward backup create}"),
 			"%s damaged and cannot be adopted", term.Counted(n, "object is", "objects are"))
 	}
-	if n := review.Count(review.Unreadable, v.Backups, v.Segments); n > 0 {
+	if n := verify.CountReviewed(verify.ReviewUnreadable, v.Backups, v.Segments); n > 0 {
 		return unreadableObjects(n, r.Store().String())
 	}
 	return nil
 }
 
 // signAdoption asks, adopts, and returns the key that has signed.
-func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *review.Review) (
+func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *verify.Review) (
 	trust.Pin, error,
 ) {
 	signer, err := p.Signer()
@@ -93,7 +93,7 @@ func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *r
 		s.Warn("this machine's key is not pinned for backups: other machines ignore what it adopts")
 	}
 	s.Caution("Anyone with write access to the store could have put these there.")
-	question := fmt.Sprintf("Sign %s as %s?", countReviewed(v, review.Intact), pin.Host)
+	question := fmt.Sprintf("Sign %s as %s?", countReviewed(v, verify.ReviewIntact), pin.Host)
 	if err := s.Confirm(ctx, question); err != nil {
 		return pin, err
 	}
@@ -107,17 +107,17 @@ func hintAdoptionRole(err error) error {
 	return err
 }
 
-func countReviewed(v *review.Review, r review.Result) string {
-	return term.Counted(review.Count(r, v.Backups), "backup", "backups") + " and " +
-		term.Counted(review.Count(r, v.Segments), "segment", "segments")
+func countReviewed(v *verify.Review, r verify.ReviewResult) string {
+	return term.Counted(verify.CountReviewed(r, v.Backups), "backup", "backups") + " and " +
+		term.Counted(verify.CountReviewed(r, v.Segments), "segment", "segments")
 }
 
-func reviewPage(p *term.Page, v *review.Review) {
+func reviewPage(p *term.Page, v *verify.Review) {
 	if len(v.Backups)+len(v.Segments) == 0 {
 		p.Line("Nothing to adopt: no backup or segment is unsigned.")
 		return
 	}
-	arrival := func(it review.Item) string { return it.Arrived.UTC().Format(time.DateTime) }
+	arrival := func(it verify.ReviewItem) string { return it.Arrived.UTC().Format(time.DateTime) }
 	t := term.NewTable("unsigned", "+timeline", ">revisions", "arrived (utc)", "result")
 	for _, b := range v.Backups {
 		t.Row(b.ID, b.Timeline, b.Last, arrival(b), string(b.Result))
@@ -138,14 +138,14 @@ func reviewPage(p *term.Page, v *review.Review) {
 		rest = rest[n:]
 	}
 	p.Table(t)
-	if review.Count(review.Late, v.Backups, v.Segments) > 0 {
+	if verify.CountReviewed(verify.ReviewLate, v.Backups, v.Segments) > 0 {
 		p.Line("Signing began %s. Left out as late: %s.", term.Time(v.SigningBegan),
-			countReviewed(v, review.Late))
+			countReviewed(v, verify.ReviewLate))
 	}
 }
 
 // sharesRow reports whether two segments of one day arrived in order. One that was replaced later stands out.
-func sharesRow(a, b review.Item) bool {
+func sharesRow(a, b verify.ReviewItem) bool {
 	return path.Dir(a.Key) == path.Dir(b.Key) && b.First == a.Last+1 && !b.Arrived.Before(a.Arrived) &&
 		a.Result == b.Result && b.Problem == ""
 }

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -130,7 +130,7 @@ func (o *trustRevokeOptions) signer(ctx context.Context, s *signers) (*trust.Sig
 			return nil, err
 		}
 	}
-	code, err := provision.ParseCode(text)
+	code, err := setup.ParseJoinCode(text)
 	if err == nil && code.Signer().Key() != p.RosterKey {
 		err = fail.Refused(errors.New("this is not the join code of trust.roster_key in the configuration"),
 			"use the newest code, on a master or with the newest recovery card")

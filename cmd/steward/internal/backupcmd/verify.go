@@ -13,12 +13,11 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/indexname"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -114,7 +113,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if err := twoHistories(rep, n); err != nil {
 		return err
 	}
-	if ability.OfURL(s.Config.Store).Versions && !s.Flags.S3OldestVersions {
+	if store.AbilitiesOfURL(s.Config.Store).Versions && !s.Flags.S3OldestVersions {
 		s.Note("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
 	}
 	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep, o.acceptCommand()),
@@ -156,7 +155,7 @@ func unreadableObjects(n int, where string) error {
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a
 // circle: the next verification finds the same objects.
 func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report, accept hint.Text) hint.Text {
-	isNoIndex := func(d verify.Damage) bool { return !indexname.Holds(d.Key) }
+	isNoIndex := func(d verify.Damage) bool { return !object.IsIndexKey(d.Key) }
 	if docs := rep.DamagedDocuments; len(docs) > 0 && len(docs) == len(rep.Problems()) &&
 		!slices.ContainsFunc(docs, isNoIndex) {
 		return hint.Plain("delete the indexes that are named above: restores do not use them")
@@ -175,7 +174,7 @@ func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report, accep
 
 // intactAfterDamage returns the newest backup if it follows all damage, and otherwise nil. The last backup of
 // the report can be an imported file, which a restore would not use.
-func intactAfterDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) *manifest.Manifest {
+func intactAfterDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) *object.Manifest {
 	d, err := backup.Show(ctx, r, point.Newest)
 	if err != nil || !followsDamage(d.Manifest, rep) {
 		return nil
@@ -184,7 +183,7 @@ func intactAfterDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) *m
 }
 
 // followsDamage reports whether a backup was found intact, and no later backup or change is damaged.
-func followsDamage(m *manifest.Manifest, rep *verify.Report) bool {
+func followsDamage(m *object.Manifest, rep *verify.Report) bool {
 	later := func(f verify.ChangesFinding) bool { return f.Last > m.Database.Revision }
 	for _, log := range rep.Changes {
 		if log.Timeline == m.Timeline && slices.ContainsFunc(log.Findings, later) {

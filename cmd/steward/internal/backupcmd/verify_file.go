@@ -9,26 +9,26 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/space"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/term"
 )
 
 // A fileVerdict describes a file that has passed its checks.
 type fileVerdict struct {
-	OK          bool              `json:"ok"`
-	File        string            `json:"file"`
-	Format      string            `json:"format"`
-	Origin      string            `json:"origin"`
-	Time        time.Time         `json:"time,omitzero"`
-	EtcdVersion string            `json:"etcd_version,omitempty"`
-	Members     []string          `json:"members,omitempty"`
-	Database    manifest.Database `json:"database"`
-	Checked     []string          `json:"checked"`
-	Warnings    []string          `json:"warnings,omitempty"`
+	OK          bool            `json:"ok"`
+	File        string          `json:"file"`
+	Format      string          `json:"format"`
+	Origin      string          `json:"origin"`
+	Time        time.Time       `json:"time,omitzero"`
+	EtcdVersion string          `json:"etcd_version,omitempty"`
+	Members     []string        `json:"members,omitempty"`
+	Database    object.Database `json:"database"`
+	Checked     []string        `json:"checked"`
+	Warnings    []string        `json:"warnings,omitempty"`
 }
 
 func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Session) error {
@@ -37,7 +37,7 @@ func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Session) erro
 	}
 	f, err := o.file.Examine(ctx, s)
 	if err != nil {
-		return anyfile.Wanting(err)
+		return foreign.Wanting(err)
 	}
 	defer f.Close()
 	info, err := f.Check(ctx)
@@ -65,25 +65,25 @@ func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Session) erro
 }
 
 // bootFile works on a link, since the scratch etcd gets a directory beside the snapshot.
-func bootFile(ctx context.Context, f *anyfile.File, want manifest.Database) error {
+func bootFile(ctx context.Context, f *foreign.File, want object.Database) error {
 	dir, err := f.NewDir()
 	if err != nil {
 		return err
 	}
-	if free, err := space.Free(dir); err != nil || free < f.Size+bootSpace {
-		return f.Explain(cmp.Or(err, fmt.Errorf("%w for a scratch etcd", space.ErrReserve)))
+	if free, err := disk.FreeSpace(dir); err != nil || free < f.Size+bootSpace {
+		return f.Explain(cmp.Or(err, fmt.Errorf("%w for a scratch etcd", disk.ErrReserve)))
 	}
 	target, err := filepath.Abs(f.DB)
 	link := filepath.Join(dir, "db")
 	if err := cmp.Or(err, os.Symlink(target, link)); err != nil {
 		return err
 	}
-	_, err = command.DeepBoot()(ctx, link, &manifest.Manifest{Database: want})
+	_, err = command.DeepBoot()(ctx, link, &object.Manifest{Database: want})
 	return f.Explain(err)
 }
 
 // bootSpace is for two segments of the scratch etcd's log.
-const bootSpace = 128<<20 + space.Reserve
+const bootSpace = 128<<20 + disk.Reserve
 
 func (v fileVerdict) print(p *term.Page) {
 	d, written := v.Database, ""

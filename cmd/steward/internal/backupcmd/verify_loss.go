@@ -5,17 +5,17 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 )
 
 // lossesOf returns the findings of a change log that a person can accept. What is unreadable may be intact.
-func lossesOf(log verify.ChangesVerdict) (all []lineage.Loss) {
+func lossesOf(log verify.ChangesVerdict) (all []timeline.Loss) {
 	for _, f := range log.Findings {
 		if !f.Unreadable {
-			all = append(all, lineage.Loss{
+			all = append(all, timeline.Loss{
 				First: f.First, Last: f.Last, Host: command.Hostname(), At: time.Now().UTC(),
 			})
 		}
@@ -46,7 +46,7 @@ func acceptLosses(ctx context.Context, s *command.Session, job verify.Options, r
 		if len(losses) == 0 {
 			continue
 		}
-		err := lineage.AcceptLosses(ctx, job.Repo, log.Timeline, losses)
+		err := timeline.AcceptLosses(ctx, job.Repo, log.Timeline, losses)
 		if err != nil {
 			return nil, err
 		}

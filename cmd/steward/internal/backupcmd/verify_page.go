@@ -9,11 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
 
@@ -38,7 +37,7 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 		if v.Proofs > 0 {
 			proofs = fmt.Sprint(v.Proofs)
 		}
-		checked := cmp.Or(screen.LogReach(v.Reach, v.Last), screen.LogLevel(v.Level))
+		checked := cmp.Or(command.LogVerifyReach(v.Reach, v.Last), command.LogVerifyLevel(v.Level))
 		t.Row(log, "", fmt.Sprintf("%d-%d", v.First, v.Last), checked, resultWord(v.Result),
 			term.Bytes(v.Bytes), term.Seconds(v.Seconds), "", proofs)
 		for _, f := range v.Findings {
@@ -46,11 +45,11 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 		}
 	}
 	for _, m := range rep.Missing {
-		t.Row(m.ID, term.Age(now.Sub(m.Time)), m.Revision, marks.LevelBytes, "LOST")
+		t.Row(m.ID, term.Age(now.Sub(m.Time)), m.Revision, coord.LevelBytes, "LOST")
 		t.Note(string(m.ID), "its data object is missing")
 	}
 	for _, d := range rep.DamagedDocuments {
-		t.Row(d.Key, "", "", marks.LevelBytes, "BAD")
+		t.Row(d.Key, "", "", coord.LevelBytes, "BAD")
 		t.Note(d.Key, d.Problem)
 	}
 	for _, d := range rep.UnreadableDocuments {

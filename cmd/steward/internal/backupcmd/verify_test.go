@@ -6,12 +6,11 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/indexname"
 	"etcd-steward/internal/hint"
 )
 
 func TestAdviceOnFalseIndex(t *testing.T) {
-	key := indexname.Prefix(object.Timeline{Cluster: 1, Cut: 1}) + "any"
+	key := object.IndexPrefix(object.Timeline{Cluster: 1, Cut: 1}) + "any"
 	rep := &verify.Report{DamagedDocuments: []verify.Damage{{Key: key, Problem: "misdescribes a segment"}}}
 	if got := adviseOnDamage(t.Context(), nil, rep, hint.Text{}).String(); !strings.HasPrefix(got, "delete the indexes") {
 		t.Errorf("got %q", got)

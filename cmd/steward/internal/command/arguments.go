@@ -7,9 +7,9 @@ import (
 
 	"github.com/xrash/smetrics"
 
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 // sort splits a command line into commands, flags and arguments, so that flags may stand anywhere: the flag
@@ -27,7 +27,7 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 			}
 			arg, args[i] = respelled, respelled
 		}
-		name := argv.Name(arg)
+		name := input.FlagName(arg)
 		switch {
 		case arg == "--":
 			l.rest = append(l.rest, args[i+1:]...)
@@ -35,7 +35,7 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 		case isFlag && helpFlags[name] != noHelp:
 			l.help = max(l.help, helpFlags[name])
 		case isFlag && t.takesValue[name]:
-			words, err := argv.Cut(args[i:])
+			words, err := input.CutFlag(args[i:])
 			l.valued = append(l.valued, valuedFlag{words, len(l.flags), err})
 			l.flags = append(l.flags, words...)
 			i += len(words) - 1

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 )
 
 // sortedLine is a command line in its parts.
@@ -19,7 +19,7 @@ type sortedLine struct {
 	valued      []valuedFlag
 }
 
-// valuedFlag is the result of argv.Cut. It is judged once the command is known, which can follow the flag.
+// valuedFlag is the result of input.CutFlag. It is judged once the command is known, which can follow the flag.
 type valuedFlag struct {
 	words []string
 	at    int // of words in sortedLine.flags
@@ -29,7 +29,7 @@ type valuedFlag struct {
 // valueOf returns the value of a flag, and whether the line has the flag.
 func (l sortedLine) valueOf(f *Flag) (string, bool) {
 	isFlag := func(word string) bool {
-		return strings.HasPrefix(word, "-") && slices.Contains(f.names, argv.Name(word))
+		return strings.HasPrefix(word, "-") && slices.Contains(f.names, input.FlagName(word))
 	}
 	for _, v := range l.valued {
 		if name, value, _ := strings.Cut(strings.Join(v.words, "="), "="); isFlag(name) {
@@ -44,7 +44,7 @@ func (l *sortedLine) dropUnset() {
 	harmless := l.command.Changes == ChangesNothing || l.command.Preserves
 	for i, v := range slices.Backward(l.valued) {
 		name, value, _ := strings.Cut(strings.Join(v.words, "="), "=")
-		f := l.command.Flag(argv.Name(name))
+		f := l.command.Flag(input.FlagName(name))
 		if f == nil || v.err != nil || value != "" {
 			continue
 		}
@@ -58,8 +58,8 @@ func (l *sortedLine) dropUnset() {
 // checkFlagValues refuses values that are missing or blank.
 func (l sortedLine) checkFlagValues() error {
 	for _, v := range l.valued {
-		f := l.command.Flag(argv.Name(v.words[0]))
-		switch err := cmp.Or(v.err, argv.CheckValue(v.words, f != nil && f.empty == emptyNone)); {
+		f := l.command.Flag(input.FlagName(v.words[0]))
+		switch err := cmp.Or(v.err, input.CheckFlagValue(v.words, f != nil && f.empty == emptyNone)); {
 		case err == nil:
 		case f == nil:
 			return fail.New(fail.Usage, err, l.command.helpCommand())
@@ -74,7 +74,7 @@ func (l sortedLine) checkFlagValues() error {
 
 // checkArguments refuses a blank argument, which a command would take for an omitted one.
 func (l sortedLine) checkArguments() error {
-	i := slices.IndexFunc(l.rest, argv.IsBlank)
+	i := slices.IndexFunc(l.rest, input.IsBlank)
 	if i < 0 || l.command.AnyArgs {
 		return nil
 	}

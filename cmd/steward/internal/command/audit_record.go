@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/store"
-	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/version"
@@ -63,7 +63,7 @@ func recordRun(ctx context.Context, c *Call, started time.Time, err error) {
 
 // appendAuditEntry writes to the repositories that the command has opened, or else to the configured one. It
 // creates neither a repository nor a key.
-func appendAuditEntry(ctx context.Context, c *Call, e audit.Entry) (err error) {
+func appendAuditEntry(ctx context.Context, c *Call, e coord.AuditEntry) (err error) {
 	ended, s := time.Now(), c.Configured
 	if s == nil {
 		s = &Session{Call: c}
@@ -79,12 +79,12 @@ func appendAuditEntry(ctx context.Context, c *Call, e audit.Entry) (err error) {
 		}
 		repos = []*repo.Repo{r}
 	}
-	signer, _ := keyfile.Load(s.Config.Trust.KeyFile) // without a key, the entry is not signed
+	signer, _ := trust.LoadSigner(s.Config.Trust.KeyFile) // without a key, the entry is not signed
 	written := map[string]bool{}
 	for _, r := range repos {
 		if _, exists := r.Identity(); exists && !written[r.Store().String()] {
 			written[r.Store().String()] = true
-			err = errors.Join(err, audit.Append(ctx, r.Documents(), e, ended, signer))
+			err = errors.Join(err, coord.AppendAudit(ctx, r.Documents(), e, ended, signer))
 		}
 	}
 	return err
@@ -113,8 +113,8 @@ func auditRepository(ctx context.Context, s *Session) (*repo.Repo, error) {
 }
 
 // auditEntry describes the run. It has the names of flags, but never their values or an error's text.
-func auditEntry(c *Call, started time.Time, exit fail.Code) audit.Entry {
-	e := audit.Entry{
+func auditEntry(c *Call, started time.Time, exit fail.Code) coord.AuditEntry {
+	e := coord.AuditEntry{
 		Started: started, Host: cmp.Or(Hostname(), "?"), User: strconv.Itoa(os.Getuid()),
 		SudoUser: os.Getenv("SUDO_USER"), Command: c.spec.Path(), Exit: int(exit),
 		Steward:  version.Get().Version,

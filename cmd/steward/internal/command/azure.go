@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 )
 
 func (s *Shared) azureFlags() []*Flag {
@@ -36,7 +36,7 @@ func (c *Call) checkAzureFlags(cfg *config.Config) error {
 	for f := range c.given {
 		named = append(named, f.value.String())
 	}
-	inAzure := func(url string) bool { return ability.OfURL(url).Settings == ability.Azure }
+	inAzure := func(url string) bool { return store.AbilitiesOfURL(url).Settings == store.AzureBlock }
 	showsThem := c.spec.fullName() == "steward config show" // as a hint about a copy's destination does
 	if cfg.Store == "" || showsThem || slices.ContainsFunc(named, inAzure) {
 		return nil

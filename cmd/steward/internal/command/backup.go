@@ -9,18 +9,16 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
 
 // ImportFile stores a snapshot file. It needs no etcd.
-func ImportFile(ctx context.Context, s *Session, o backup.ImportOptions) (*manifest.Manifest, error) {
+func ImportFile(ctx context.Context, s *Session, o backup.ImportOptions) (*object.Manifest, error) {
 	if err := PrepareImport(ctx, s, &o); err != nil {
 		return nil, err
 	}
@@ -87,7 +85,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		return o, err
 	}
 	o.Repo, err = s.OpenMeant(ctx, st, cmp.Or(s.Restored, cl.Name))
-	if o.Repo != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
+	if o.Repo != nil && errors.Is(err, object.ErrDamaged) { // Admit decides without the identity
 		s.Warn("%v", err)
 	} else if err != nil {
 		return o, err
@@ -124,13 +122,13 @@ func noteV2Keys(ctx context.Context, c *Call, access probe.Access, endpoint stri
 }
 
 // NewestManifest returns the manifest of the backup that "newest" means in one store.
-func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
-	inv, err := inventory.OfBackups(ctx, r)
+func NewestManifest(ctx context.Context, r *repo.Repo) (*object.Manifest, error) {
+	inv, err := timeline.InventoryOfBackups(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	newest, err := inv.Default(ctx)
-	if errors.Is(err, inventory.ErrNone) {
+	if errors.Is(err, timeline.ErrNoBackup) {
 		return nil, Wanting(hint.F("take a backup now: {steward backup create}"), "no backup in %s", r.Store())
 	}
 	if err = cmp.Or(err, newest.Problem); err != nil {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
@@ -60,7 +60,7 @@ func (c *Call) adviseAnswers(err error) error {
 	if open, isOpen := errors.AsType[*point.RevokedError](err); isOpen && len(c.points) > 0 {
 		return WithLines(fail.Hint(err, "type one of these"), c.answersTo(open))
 	}
-	undated, isUndated := errors.AsType[*cover.UndatedError](err)
+	undated, isUndated := errors.AsType[*changelog.UndatedError](err)
 	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return isUndated && p.time.Equal(undated.At) })
 	if i < 0 || c.FlagName(&c.points[i].flags.Revision) == "" {
 		return err

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 // A typedWord is a word of a command line that is no flag.
@@ -27,7 +27,7 @@ func (t *Tree) typedWords(line []string) (words []typedWord) {
 		case strings.HasPrefix(arg, "-") && strings.Contains(arg, "="):
 		case strings.HasPrefix(arg, "-"):
 			open = arg
-		case arg == "help", flag != "" && t.takesValue[argv.Name(flag)]:
+		case arg == "help", flag != "" && t.takesValue[input.FlagName(flag)]:
 		default:
 			words = append(words, typedWord{arg, flag != "" && t.Root.Find(arg) == nil})
 		}

@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"strings"
 
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -82,7 +82,7 @@ func AdviceFor(err error) hint.Text {
 	if ps := config.Problems(nil); errors.As(err, &ps) {
 		return hint.Plain("correct it; docs/reference/configuration.md describes every setting")
 	}
-	if errors.Is(err, sealed.ErrNewerFormat) {
+	if errors.Is(err, object.ErrNewerFormat) {
 		return hint.F("install the newest version that any master has: {steward version}")
 	}
 	return hint.Parse(store.HintFor(err))

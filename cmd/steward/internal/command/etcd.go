@@ -4,15 +4,14 @@ import (
 	"context"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/discover"
-	"etcd-steward/cmd/internal/incident/diagnosis"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
-	"etcd-steward/membership/act"
+	"etcd-steward/membership/change"
 )
 
 // Access returns how the members of the cluster are reached.
@@ -50,8 +49,8 @@ func (s *Session) ReadAccess() (probe.Access, error) {
 }
 
 // sources returns where other members of a cluster are known.
-func (s *Session) sources(cl *config.Cluster) discover.Sources {
-	from := discover.Sources{
+func (s *Session) sources(cl *config.Cluster) checkup.MemberSources {
+	from := checkup.MemberSources{
 		Etcd: s.EtcdName(), Listen: s.Config.Listen, Cluster: cl.Name, Backup: s.Silent().newestMembers,
 	}
 	if s.hasEndpoints() {
@@ -61,7 +60,7 @@ func (s *Session) sources(cl *config.Cluster) discover.Sources {
 }
 
 // newestMembers returns the members of the cluster at the time of its newest backup; nil if unknown.
-func (s *Session) newestMembers(ctx context.Context) []manifest.ClusterMember {
+func (s *Session) newestMembers(ctx context.Context) []object.ClusterMember {
 	if s.Config.Store == "" {
 		return nil
 	}
@@ -92,18 +91,18 @@ func (c *Call) SurveyContext(ctx context.Context) (context.Context, context.Canc
 }
 
 // Site returns this machine, and how the cluster is reached from it.
-func (s *Session) Site() (*act.Site, error) {
+func (s *Session) Site() (*change.Site, error) {
 	access, err := s.Access()
 	if err != nil {
 		return nil, err
 	}
 	m := s.Machine()
-	return &act.Site{
+	return &change.Site{
 		Access: access, Backup: s.BackupNow, Identities: s.IdentitiesOrAsk, Pace: s.Pace.Members,
 		Ask: func(ctx context.Context, question string) bool { // --yes was meant for the plan
 			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s.Call, question) == nil
 		},
-		Host: &act.Host{
+		Host: &change.Host{
 			Daemon:  config.DaemonClusters,
 			Machine: m, Control: diagnosis.NewControl(m), Etcd: s.EtcdName(),
 		},

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/human"
+	"etcd-steward/internal/input"
 )
 
 // A Flag fills a variable, whose value at the declaration is the default. In its usage, a word in
@@ -169,7 +169,7 @@ func Variables(flags []*Flag) (all []Variable) {
 type truth bool
 
 func (t *truth) Set(text string) error {
-	on, err := human.ParseBool(text)
+	on, err := input.ParseBool(text)
 	*t = truth(on)
 	return err
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 )
 
 // etcdctlNames are etcdctl's flags that have another name here.
@@ -20,7 +20,7 @@ var writeOutFormats = []string{"table", "json", "simple", "fields", "protobuf", 
 // respellFlag returns the flag at the beginning of args as the parser knows it, if it was typed as for
 // etcdctl or kubectl.
 func (t *Tree) respellFlag(args []string) (string, error) {
-	arg, name := args[0], argv.Name(args[0])
+	arg, name := args[0], input.FlagName(args[0])
 	_, known := t.takesValue[name]
 	letter, attached := arg[1:2], strings.TrimPrefix(arg[2:], "=")
 	switch {
@@ -48,7 +48,7 @@ func (l *sortedLine) adoptHabits() error {
 	s := l.command
 	if strings.Contains(s.Args, "PEER_URL") && s.Flag("peer-url") == nil {
 		for _, v := range l.valued {
-			if argv.Name(v.words[0]) == "peer-url" {
+			if input.FlagName(v.words[0]) == "peer-url" {
 				_, url, _ := strings.Cut(strings.Join(v.words, "="), "=")
 				i := slices.Index(l.flags, v.words[0])
 				l.flags, l.rest = slices.Delete(l.flags, i, i+len(v.words)), append(l.rest, url)

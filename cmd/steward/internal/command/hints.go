@@ -9,13 +9,12 @@ import (
 	"strings"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/internal/backup/azure"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health"
 )
 
 // Complete adds to steward's commands in a hint those flags of this run that lead to the same store and
@@ -103,7 +102,7 @@ var misplacedSecret = regexp.MustCompile(`://[^/@]*:.*@|(?i:SECRET-KEY-)|AGE-PLU
 
 func (c *Call) holdsSecret(f *Flag) bool {
 	value := f.value.String()
-	return misplacedSecret.MatchString(value) || azure.HoldsSecret(value) && f.carried&Store != 0 ||
+	return misplacedSecret.MatchString(value) || store.HoldsAzureSecret(value) && f.carried&Store != 0 ||
 		f.variable == &c.Flags.User && strings.Contains(value, ":")
 }
 

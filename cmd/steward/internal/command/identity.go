@@ -9,9 +9,9 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )

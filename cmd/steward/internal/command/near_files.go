@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/hint"
 )
 
@@ -21,7 +20,7 @@ type typedPoint struct {
 // adviseNearFiles returns this command with an imported file in place of a refused point. It returns nothing
 // for any other error. It drops --yes, since nobody has agreed to the file yet.
 func (c *Call) adviseNearFiles(err error) hint.Text {
-	near, isNear := errors.AsType[*archived.NearError](err)
+	near, isNear := errors.AsType[*object.NearFilesError](err)
 	if !isNear || len(c.points) == 0 {
 		return hint.Text{}
 	}

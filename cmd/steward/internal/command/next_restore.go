@@ -3,7 +3,7 @@ package command
 import (
 	"slices"
 
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/hint"
 )
 
@@ -28,7 +28,7 @@ func NewDataDirHint(s *Session, more []string) hint.Text {
 }
 
 // NoteHowToRestore follows a backup of one member without a configuration, whose flags nothing remembers.
-func NoteHowToRestore(s *Session, m *manifest.Manifest) {
+func NoteHowToRestore(s *Session, m *object.Manifest) {
 	if s.JSON() || s.Config.Path() != "" || len(m.Source.Members) != 1 {
 		return
 	}

@@ -6,16 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/nesting"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -25,9 +22,9 @@ func (c *Call) chooseVersions(cfg *config.Config) error {
 	switch {
 	case !c.Flags.S3OldestVersions:
 		return nil
-	case ability.OfURL(cfg.Store).Mounted:
+	case store.AbilitiesOfURL(cfg.Store).Mounted:
 		return c.Usage("--s3-oldest-versions needs a bucket: the directory %s has no versions", cfg.Store)
-	case cfg.Store != "" && !ability.OfURL(cfg.Store).Versions:
+	case cfg.Store != "" && !store.AbilitiesOfURL(cfg.Store).Versions:
 		return c.Usage("--s3-oldest-versions needs an s3:// store: steward reads no versions in %s", cfg.Store)
 	}
 	cfg.Stores().ReadOldestVersions()
@@ -36,17 +33,17 @@ func (c *Call) chooseVersions(cfg *config.Config) error {
 
 // hiddenByVersions are the errors that an overwritten or deleted object causes.
 var hiddenByVersions = []error{
-	store.NotFound, store.Damaged, sealed.ErrDamaged, envelope.ErrDamaged, changes.ErrDamaged, repo.ErrNoData,
+	store.NotFound, store.Damaged, object.ErrDamaged, envelope.ErrDamaged, changelog.ErrDamaged, repo.ErrNoData,
 	point.ErrNone,
 }
 
 // adviseVersions adds --s3-oldest-versions to the hint of a restore that lacks an object of a bucket.
 func (s *Session) adviseVersions(err error) error {
-	gap, unreachable := errors.AsType[*cover.Unreachable](err)
+	gap, unreachable := errors.AsType[*changelog.UnreachableError](err)
 	hidden := unreachable && gap.Below > 0 ||
 		slices.ContainsFunc(hiddenByVersions, func(kind error) bool { return errors.Is(err, kind) })
 	if !hidden || errors.Is(err, store.Unreadable) || s.Flags.S3OldestVersions ||
-		!ability.OfURL(s.Config.Store).Versions || !strings.Contains(s.spec.fullName(), "restore ") {
+		!store.AbilitiesOfURL(s.Config.Store).Versions || !strings.Contains(s.spec.fullName(), "restore ") {
 		return err
 	}
 	advice := hint.Plain("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
@@ -66,7 +63,7 @@ func (s *Session) applyCurrentSigners(ctx context.Context, oldest *repo.Repo) er
 	if err != nil {
 		return err
 	}
-	sc.URL = nesting.StoreURL(oldest.Store())
+	sc.URL = repo.StoreURL(oldest.Store())
 	sc.S3.Oldest = nil
 	st, err := store.Open(ctx, sc)
 	if err != nil {

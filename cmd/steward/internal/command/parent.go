@@ -6,7 +6,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 )
 
 // A Parent is a command that runs others as its steps. It has spoken with the person, and does what the
@@ -31,7 +31,7 @@ type Parent struct {
 	// Links are those of [Session], for every step.
 	Links map[string]string
 	// Quota is that of the etcd which the parent will start, if the parent knows it.
-	Quota etcdconf.Quota
+	Quota conf.Quota
 	// Opened is called once a restore plan is open. It invites the other masters.
 	Opened func(OpenPlan) error
 	// Leave gets the tasks that are left after a restore, to show them last.
@@ -41,8 +41,8 @@ type Parent struct {
 }
 
 // Quota returns the quota of the etcd that would run on data restored here.
-func (s *Session) Quota() etcdconf.Quota {
-	if s.Parent != nil && s.Parent.Quota != etcdconf.UnknownQuota {
+func (s *Session) Quota() conf.Quota {
+	if s.Parent != nil && s.Parent.Quota != conf.UnknownQuota {
 		return s.Parent.Quota
 	}
 	return s.Machine().Quota(s.EtcdName())

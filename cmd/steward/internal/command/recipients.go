@@ -4,7 +4,7 @@ import (
 	"errors"
 	"os"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )

@@ -8,10 +8,9 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -80,7 +79,7 @@ func (s *Session) IntactRepository(ctx context.Context) (*repo.Repo, error) {
 // OpenMeant is OpenRepository, except that a repository's own URL names the cluster if the user has not.
 func (s *Session) OpenMeant(ctx context.Context, st store.Store, name string) (*repo.Repo, error) {
 	r, err := s.OpenRepository(ctx, st, name)
-	other, isRepository := errors.AsType[*nesting.Error](err)
+	other, isRepository := errors.AsType[*repo.NestedError](err)
 	if isRepository && s.ClusterName() == "" && s.Restored == "" && name == s.Config.Clusters[0].Name {
 		return s.OpenRepository(ctx, st, other.Cluster)
 	}
@@ -152,7 +151,7 @@ func (s *Session) noteNewer() {
 // noteIgnored lists the objects that the command ignored because of their signatures.
 func (s *Session) noteIgnored() {
 	const shown = 3
-	var all []sealed.Ignored
+	var all []object.Ignored
 	seen := map[string]bool{} // a command may have opened a repository twice
 	for _, r := range s.Repos {
 		for _, m := range r.Documents().Ignored() {

@@ -11,7 +11,6 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
-	"etcd-steward/internal/term/yamlout"
 )
 
 var errTimeout = errors.New("--timeout has expired")
@@ -68,7 +67,7 @@ func (c *Call) Execute(ctx context.Context) (err error) {
 		return err
 	}
 	if c.Flags.Output == "yaml" && c.spec.Uses&ObjectFormats == 0 {
-		converted := yamlout.NewWriter(c.Stdout)
+		converted := term.NewYAMLWriter(c.Stdout)
 		c.Stdout, c.convertsJSON = converted, true
 		defer func() { err = cmp.Or(err, converted.Close()) }()
 	}

@@ -5,10 +5,9 @@ import (
 	"context"
 	"os"
 
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/logindex"
-	"etcd-steward/internal/backup/segmentcache"
-	"etcd-steward/internal/progress"
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/foreign"
+	"etcd-steward/backup/repo"
 	"etcd-steward/internal/term"
 )
 
@@ -18,12 +17,12 @@ func Searching(run func(context.Context, *Session) error) func(context.Context, 
 	return func(ctx context.Context, s *Session) error {
 		dir, err := s.Silent().SpoolDir() // the search reports a directory that it cannot use
 		if err != nil || os.MkdirAll(dir, 0o700) != nil {
-			dir = anyfile.TempDir()
+			dir = foreign.TempDir()
 		}
-		ctx, cache := segmentcache.With(ctx, dir)
+		ctx, cache := repo.WithSegmentCache(ctx, dir)
 		defer cache.Close()
 		cache.KeepListings()
-		return run(s.ShowProgress(logindex.Allow(ctx)), s)
+		return run(s.ShowProgress(changelog.AllowIndexes(ctx)), s)
 	}
 }
 
@@ -31,5 +30,5 @@ func Searching(run func(context.Context, *Session) error) func(context.Context, 
 // also appear with -o json.
 func (c *Call) ShowProgress(ctx context.Context) context.Context {
 	c.Bars = cmp.Or(c.Bars, term.NewBars(c.Stderr))
-	return progress.With(ctx, c.Bars)
+	return term.WithProgress(ctx, c.Bars)
 }

@@ -15,10 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
@@ -39,7 +38,7 @@ type Session struct {
 	TypedIdentities []age.Identity
 
 	olderUsers []object.SnapshotID // whose users a person has accepted
-	safety     *manifest.Manifest  // the safety backup that this run has taken
+	safety     *object.Manifest    // the safety backup that this run has taken
 }
 
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,

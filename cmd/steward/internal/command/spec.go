@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 )
 
 // Spec declares a command, or a group of them. Its flags are bound to variables, so it serves one run.

@@ -3,8 +3,8 @@ package command
 import (
 	"cmp"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/membership/health"
 )
 
 // StandbyOptions say how a command uses this machine's standby.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plaintext"
-	"etcd-steward/membership/act"
+	"etcd-steward/membership/change"
 )
 
 const program = "steward"
@@ -37,9 +37,9 @@ type Env struct {
 
 // Pace lets the test program shorten the waits that keep a cluster safe. A zero field means the normal wait.
 type Pace struct {
-	Members  act.Pace
-	Recently time.Duration // in the place of incident.Recently
-	Grace    time.Duration // in the place of lineage.Grace, where setup asks whether another cluster runs
+	Members  change.Pace
+	Recently time.Duration // in the place of recovery.Recently
+	Grace    time.Duration // in the place of timeline.LiveGrace, where setup asks whether another cluster runs
 }
 
 const defaultAuditLimit = 2 * time.Second

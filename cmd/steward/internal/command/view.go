@@ -5,7 +5,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/human"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -38,7 +38,7 @@ func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
 // PointsSince is Points for a command with the flag --since, whose value is a duration or a time.
 func (o *SpanOptions) PointsSince(c *Call, since *string) (first, last point.Point, err error) {
 	first, last, err = o.Points(c)
-	back, notDuration := human.ParseDuration(*since)
+	back, notDuration := input.ParseDuration(*since)
 	switch {
 	case err != nil || *since == "":
 		return first, last, err

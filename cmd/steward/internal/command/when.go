@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/human"
+	"etcd-steward/internal/input"
 )
 
 // WhenHint lists the forms of a time.
@@ -15,7 +15,7 @@ const WhenHint = `"2006-01-02 15:04:05Z" as in tables, "2006-01-02 15:04" or 15:
 
 // ParseWhen reads a time that a flag or an argument has. Any error is one of usage.
 func ParseWhen(text string, now time.Time) (time.Time, error) {
-	at, err := human.ParseTime(text, now)
+	at, err := input.ParseTime(text, now)
 	if err != nil {
 		return time.Time{}, fail.New(fail.Usage, fmt.Errorf("time %.200q: %w", text, err), WhenHint)
 	}
@@ -34,7 +34,7 @@ func (d *Seconds) Set(text string) error {
 	if rest, negative := strings.CutPrefix(text, "-"); negative && rest != "" {
 		return fmt.Errorf("%q is negative", text)
 	}
-	parsed, err := human.ParseDuration(text)
+	parsed, err := input.ParseDuration(text)
 	*d = Seconds(parsed)
 	return err
 }

@@ -1,5 +1,3 @@
-// Package examiner reads a member's data directory and the store, for `steward recover` and for healing, on
-// masters and in pods. Package memberdata has the rules. A check that fails gives no verdict on the data.
 package examiner
 
 import (
@@ -17,10 +15,10 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/input"
-	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/survivor"
 )
@@ -45,7 +43,7 @@ type Thorough struct {
 
 // A Result describes a directory.
 type Result struct {
-	incident.Disk
+	recovery.Disk
 	// ClientURLs are those of the members that the directory lists.
 	ClientURLs []string
 }
@@ -54,7 +52,7 @@ type Result struct {
 func Directory(ctx context.Context, q Request) Result {
 	r := checkFiles(ctx, q)
 	info, err := os.Stat(q.db())
-	if err == nil && r.State != memberdata.Empty && r.State != memberdata.InUse {
+	if err == nil && r.State != probe.DataEmpty && r.State != probe.DataInUse {
 		r.Written = info.ModTime().UTC()
 		member := filepath.Dir(filepath.Dir(q.db()))
 		r.Founded = readFounding(member, cmp.Or(q.WALDir, filepath.Join(member, "wal"))).At
@@ -70,15 +68,15 @@ func checkFiles(ctx context.Context, q Request) Result {
 	}
 	read, err := checkThoroughly(ctx, q)
 	if err == nil && read.Flaw == "" && damageOf(read) == "" {
-		return describe(q, read, memberdata.Sound)
+		return describe(q, read, probe.DataSound)
 	}
 	// The thorough check takes a file that it cannot open for a damaged one, and does not tell what is empty.
 	quick := checkQuickly(ctx, q)
 	switch {
-	case quick.State != memberdata.Sound && quick.State != memberdata.Damaged:
+	case quick.State != probe.DataSound && quick.State != probe.DataDamaged:
 		return quick
 	case errors.Is(err, errUnsalvaged):
-		quick.State = memberdata.Damaged
+		quick.State = probe.DataDamaged
 		quick.Damage = cmp.Or(quick.Damage, err.Error())
 		return quick
 	case err != nil:
@@ -86,13 +84,13 @@ func checkFiles(ctx context.Context, q Request) Result {
 		return quick
 	}
 	// A flaw that the quick check lacks is no damage: the member is a learner, or was removed.
-	r := describe(q, read, memberdata.Sound)
+	r := describe(q, read, probe.DataSound)
 	r.Committed = max(r.Committed, quick.Committed)
 	r.Cluster = cmp.Or(r.Cluster, quick.Cluster)
 	r.Member = cmp.Or(r.Member, quick.Member)
 	r.Damage = cmp.Or(damageOf(read), quick.Damage)
 	if r.Damage != "" {
-		r.State = memberdata.Damaged
+		r.State = probe.DataDamaged
 	}
 	return r
 }
@@ -104,24 +102,24 @@ func damageOf(d *survivor.Directory) string {
 func checkQuickly(ctx context.Context, q Request) Result {
 	read, err := survivor.Glance(ctx, survivor.Source{Path: q.Dir, WALDir: q.WALDir})
 	if errors.Is(err, dbfile.ErrInUse) {
-		return Result{Disk: incident.Disk{State: memberdata.InUse, Dir: q.Dir}}
+		return Result{Disk: recovery.Disk{State: probe.DataInUse, Dir: q.Dir}}
 	}
 	if err == nil && read.Damage != "" {
 		err = readThrough(q.db())
 	}
 	if err != nil {
-		return Result{Disk: incident.Disk{State: memberdata.NotChecked, Dir: q.Dir, Unchecked: err.Error()}}
+		return Result{Disk: recovery.Disk{State: probe.DataNotChecked, Dir: q.Dir, Unchecked: err.Error()}}
 	}
 	damage := cmp.Or(read.Damage, read.LogDamage, read.Flaw, read.Obstacle)
 	isOwn := func(m dbfile.Member) bool { return m.ID == uint64(read.Member) }
-	state := memberdata.Reading{
+	state := probe.DataReading{
 		Damaged: damage != "", LogUnreadable: read.LogDamage != "",
 		LastIndex: read.Last.Index, LogHasWrites: read.LogHasWrites(),
 		DatabaseUsed: read.Info.Revision > 1 || !isNew(q.db()),
 		Listed:       slices.ContainsFunc(read.Members, isOwn),
 	}.State()
-	if state == memberdata.Empty {
-		return Result{Disk: incident.Disk{State: state, Dir: q.Dir}}
+	if state == probe.DataEmpty {
+		return Result{Disk: recovery.Disk{State: state, Dir: q.Dir}}
 	}
 	r := describe(q, read, state)
 	r.Damage = damage
@@ -189,10 +187,10 @@ func checkThoroughly(ctx context.Context, q Request) (*survivor.Directory, error
 	return nil, err
 }
 
-func describe(q Request, read *survivor.Directory, state memberdata.State) Result {
-	r := Result{Disk: incident.Disk{
+func describe(q Request, read *survivor.Directory, state probe.DataState) Result {
+	r := Result{Disk: recovery.Disk{
 		State: state, Dir: q.Dir, Revision: int64(read.Info.Revision),
-		Cluster: incident.ID(uint64(read.Cluster)), Member: incident.ID(uint64(read.Member)),
+		Cluster: recovery.ID(uint64(read.Cluster)), Member: recovery.ID(uint64(read.Member)),
 		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit, V2Keys: read.V2Keys,
 	}}
 	unapplied := max(read.Last.Index, read.Applied.Index) - read.Applied.Index
@@ -200,7 +198,7 @@ func describe(q Request, read *survivor.Directory, state memberdata.State) Resul
 	for _, m := range read.Members {
 		r.ClientURLs = append(r.ClientURLs, m.ClientURLs...)
 		if !m.Learner {
-			voter := incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: incident.ID(m.ID)}
+			voter := recovery.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: recovery.ID(m.ID)}
 			r.Voters = append(r.Voters, voter)
 		}
 	}

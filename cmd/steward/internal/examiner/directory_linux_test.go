@@ -12,7 +12,7 @@ import (
 
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
 	"etcd-steward/restore/datadir"
 )
 
@@ -48,13 +48,13 @@ func TestSparseOnFullTmpfs(t *testing.T) {
 	}
 	for how, q := range checks(t, dir) {
 		got := Directory(t.Context(), q)
-		if got.State != memberdata.NotChecked || !strings.Contains(got.Unchecked, "full") {
+		if got.State != probe.DataNotChecked || !strings.Contains(got.Unchecked, "full") {
 			t.Errorf("%s: got %+v, want that it was not checked", how, got.Disk)
 		}
 	}
 	forge.Must(0, os.Remove(filler))
 	got := Directory(t.Context(), Request{Dir: dir})
-	if got.State != memberdata.Sound {
+	if got.State != probe.DataSound {
 		t.Errorf("with free space: got %+v", got.Disk)
 	}
 }

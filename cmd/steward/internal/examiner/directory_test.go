@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
 	"etcd-steward/restore/datadir"
 	"etcd-steward/restore/survivor"
 )
@@ -88,24 +88,24 @@ func TestOneVerdict(t *testing.T) {
 	for _, c := range []struct {
 		name, from string
 		harms      []harm
-		want       memberdata.State
+		want       probe.DataState
 	}{
-		{"unharmed", used, nil, memberdata.Sound},
-		{"unharmed, without a key", unused, nil, memberdata.Sound},
-		{"pages", used, []harm{overwrite(db, 64<<10, 64<<10)}, memberdata.Damaged},
-		{"header", used, []harm{overwrite(db, 0, 8<<10)}, memberdata.Damaged},
-		{"log", used, []harm{overwrite(wal+"/*.wal", 16<<10, 512)}, memberdata.Damaged},
-		{"no database", used, []harm{remove(db)}, memberdata.Damaged},
-		{"no log", used, []harm{remove(wal)}, memberdata.Damaged},
-		{"no database, and the log's first sector", used, []harm{remove(db), firstSector}, memberdata.Damaged},
-		{"no database, and one write in the log", young, []harm{remove(db)}, memberdata.Damaged},
-		{"no log, and one write in the database", young, []harm{remove(wal)}, memberdata.Damaged},
-		{"no database, and no write", unused, []harm{remove(db)}, memberdata.Empty},
-		{"no log, and no write", unused, []harm{remove(wal)}, memberdata.Empty},
-		{"wiped", used, []harm{remove("member")}, memberdata.Empty},
-		{"the database cannot be opened", used, []harm{loop(db)}, memberdata.NotChecked},
-		{"the log cannot be opened", used, []harm{loop(wal)}, memberdata.NotChecked},
-		{"nothing can be opened", used, []harm{loop("member")}, memberdata.NotChecked},
+		{"unharmed", used, nil, probe.DataSound},
+		{"unharmed, without a key", unused, nil, probe.DataSound},
+		{"pages", used, []harm{overwrite(db, 64<<10, 64<<10)}, probe.DataDamaged},
+		{"header", used, []harm{overwrite(db, 0, 8<<10)}, probe.DataDamaged},
+		{"log", used, []harm{overwrite(wal+"/*.wal", 16<<10, 512)}, probe.DataDamaged},
+		{"no database", used, []harm{remove(db)}, probe.DataDamaged},
+		{"no log", used, []harm{remove(wal)}, probe.DataDamaged},
+		{"no database, and the log's first sector", used, []harm{remove(db), firstSector}, probe.DataDamaged},
+		{"no database, and one write in the log", young, []harm{remove(db)}, probe.DataDamaged},
+		{"no log, and one write in the database", young, []harm{remove(wal)}, probe.DataDamaged},
+		{"no database, and no write", unused, []harm{remove(db)}, probe.DataEmpty},
+		{"no log, and no write", unused, []harm{remove(wal)}, probe.DataEmpty},
+		{"wiped", used, []harm{remove("member")}, probe.DataEmpty},
+		{"the database cannot be opened", used, []harm{loop(db)}, probe.DataNotChecked},
+		{"the log cannot be opened", used, []harm{loop(wal)}, probe.DataNotChecked},
+		{"nothing can be opened", used, []harm{loop("member")}, probe.DataNotChecked},
 	} {
 		dir := copyOf(t, c.from)
 		for _, h := range c.harms {
@@ -113,8 +113,8 @@ func TestOneVerdict(t *testing.T) {
 		}
 		for how, q := range checks(t, dir) {
 			got := Directory(t.Context(), q)
-			hasReason := (got.Damage != "") == (c.want == memberdata.Damaged) &&
-				(got.Unchecked != "" || c.want != memberdata.NotChecked)
+			hasReason := (got.Damage != "") == (c.want == probe.DataDamaged) &&
+				(got.Unchecked != "" || c.want != probe.DataNotChecked)
 			if got.State != c.want || !hasReason {
 				t.Errorf("%s, %s: got %+v, want %s", c.name, how, got.Disk, c.want)
 			}
@@ -143,7 +143,7 @@ func TestInUse(t *testing.T) {
 	c := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
 	for how, q := range checks(t, c.DataDir(0)) {
 		got := Directory(t.Context(), q)
-		if got.State != memberdata.InUse {
+		if got.State != probe.DataInUse {
 			t.Errorf("%s: got %+v", how, got.Disk)
 		}
 	}
@@ -156,8 +156,8 @@ func TestWrongValue(t *testing.T) {
 	forge.Must(0, os.WriteFile(datadir.DBPath(dir), []byte(strings.ReplaceAll(db, "vvvv", "vvvw")), 0o600))
 	all := checks(t, dir)
 	t.Setenv("TMPDIR", filepath.Join(os.DevNull, "tmp"))
-	for how, want := range map[string]memberdata.State{
-		"in a pod": memberdata.Sound, "on a master": memberdata.Damaged, "no state directory": memberdata.Damaged,
+	for how, want := range map[string]probe.DataState{
+		"in a pod": probe.DataSound, "on a master": probe.DataDamaged, "no state directory": probe.DataDamaged,
 	} {
 		got := Directory(t.Context(), all[how])
 		if got.State != want {

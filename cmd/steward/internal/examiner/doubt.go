@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/backup/memory"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -20,7 +20,7 @@ import (
 // are breaks in history, which package lineage finds.
 type Doubt struct {
 	// Cause is nil if there is no sign.
-	Cause *incident.Cause
+	Cause *recovery.Cause
 	// Earlier are the directories with other data, the one with the highest revision first.
 	Earlier []EarlierData
 }
@@ -31,7 +31,7 @@ type Suspect struct {
 	Etcd     *host.Workload
 	Founding Founding
 	// History is nil if the store was not read.
-	History *lineage.History
+	History *timeline.History
 	// Remembered is the newest backup that this machine's stewardd has seen, and Store the place of that
 	// backup.
 	Remembered object.SnapshotID
@@ -40,7 +40,7 @@ type Suspect struct {
 }
 
 // NewSuspect reads the beginning of an etcd's log, and the daemon's memory. e and h may be nil.
-func NewSuspect(s *command.Session, m *host.Machine, e *host.Workload, h *lineage.History) Suspect {
+func NewSuspect(s *command.Session, m *host.Machine, e *host.Workload, h *timeline.History) Suspect {
 	known := remembered(s)
 	return Suspect{
 		Machine: m, Etcd: e, Founding: FoundingOf(m, e), History: h, StateDir: s.StateDir(),
@@ -49,10 +49,10 @@ func NewSuspect(s *command.Session, m *host.Machine, e *host.Workload, h *lineag
 }
 
 // remembered is zero where no daemon has run, and for a user who may not read its state.
-func remembered(s *command.Session) (known memory.Memory) {
+func remembered(s *command.Session) (known repo.Memory) {
 	cluster, err := s.Cluster()
 	if err == nil {
-		known, _ = memory.Load(cluster.MemoryFile())
+		known, _ = repo.LoadMemory(cluster.MemoryFile())
 	}
 	return known
 }
@@ -69,8 +69,8 @@ func (s Suspect) Doubt(ctx context.Context) (d Doubt) {
 		d.Cause = cmp.Or(diagnosis.MissingMount(s.Machine, s.Etcd), d.Cause)
 	}
 	if !isStored && s.Remembered != "" && s.Remembered.Time().Before(founding.At) {
-		d.Cause = cmp.Or(d.Cause, &incident.Cause{
-			Kind: incident.OfEarlierData,
+		d.Cause = cmp.Or(d.Cause, &recovery.Cause{
+			Kind: recovery.OfEarlierData,
 			Text: fmt.Sprintf("stewardd remembers the earlier backup %s of %s in %s", s.Remembered,
 				term.Time(s.Remembered.Time()), s.Store),
 			Remedy: []string{hint.F("to get that data back, repair or mount the store, then: {steward recover}").String()},

@@ -12,15 +12,13 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
@@ -39,11 +37,11 @@ const (
 
 // StoreFacts describe the default restore point.
 type StoreFacts struct {
-	incident.Store
+	recovery.Store
 	// Err is the Problem: why the store cannot be read.
 	Err error
 	// History is nil if the store was not read, or is empty.
-	History *lineage.History
+	History *timeline.History
 	// HasBackups includes those that cannot be used.
 	HasBackups bool
 	// Repo and Point are nil without a backup that can be used.
@@ -58,7 +56,7 @@ type StoreFacts struct {
 
 // Store reads the facts of the session's store.
 func Store(ctx context.Context, s *command.Session, which Stores) StoreFacts {
-	f := StoreFacts{Store: incident.NoStore()}
+	f := StoreFacts{Store: recovery.NoStore()}
 	if s.Config.Store == "" {
 		return f
 	}
@@ -69,10 +67,10 @@ func Store(ctx context.Context, s *command.Session, which Stores) StoreFacts {
 	}
 	if err != nil {
 		advice := s.Complete(command.AdviceFor(err)).String()
-		unread := incident.Store{Configured: true, Problem: err.Error(), Advice: advice}
+		unread := recovery.Store{Configured: true, Problem: err.Error(), Advice: advice}
 		return StoreFacts{Store: unread, Err: err}
 	}
-	f.Recording = time.Since(f.AsOf) < cmp.Or(s.Pace.Recently, incident.Recently)
+	f.Recording = time.Since(f.AsOf) < cmp.Or(s.Pace.Recently, recovery.Recently)
 	return f
 }
 
@@ -102,23 +100,23 @@ func (f *StoreFacts) CompareRunning(v *probe.View, own string, founded time.Time
 		return
 	}
 	foundingOf := func(member uint64) time.Time {
-		if incident.ID(member) != own {
+		if recovery.ID(member) != own {
 			return time.Time{}
 		}
 		return founded
 	}
-	for _, c := range lineage.Running(v, command.Hostname(), foundingOf) {
+	for _, c := range timeline.RunningClusters(v, command.Hostname(), foundingOf) {
 		_, isBreak := f.History.Compare(c)
 		f.Break = f.Break || isBreak
 	}
 	// A stray etcd was never backed up, and the cluster that it contradicts goes on.
-	isStray := func(b lineage.Break) bool { return b.Stray != "" }
+	isStray := func(b timeline.Break) bool { return b.Stray != "" }
 	f.Break = f.Break && !slices.ContainsFunc(f.History.Open(), isStray)
 }
 
 // Clusters reads only what a verdict needs.
-func Clusters(ctx context.Context, r *repo.Repo) (lineage.Clusters, error) {
-	inv, err := inventory.OfBackups(ctx, r)
+func Clusters(ctx context.Context, r *repo.Repo) (timeline.Clusters, error) {
+	inv, err := timeline.InventoryOfBackups(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +140,7 @@ func open(ctx context.Context, s *command.Session, which Stores) (*repo.Repo, er
 }
 
 func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -162,7 +160,7 @@ func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
 	at, err := point.Locate(ctx, inv.Repo, point.Point{}, point.Options{})
 	if err != nil {
 		_, unlisted := inv.Default(ctx)
-		if !errors.Is(unlisted, inventory.ErrNone) {
+		if !errors.Is(unlisted, timeline.ErrNoBackup) {
 			return err
 		}
 		f.Incomplete = err.Error()
@@ -176,7 +174,7 @@ func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
 func (f *StoreFacts) describe(ctx context.Context, at *point.Located) {
 	f.State, f.Revision = fact.Read, int64(at.Revision)
 	f.AsOf = at.AsOf
-	f.Cluster = incident.ID(uint64(at.Timeline.Cluster))
+	f.Cluster = recovery.ID(uint64(at.Timeline.Cluster))
 	f.Timeline = at.Timeline.String()
 	noted := len(at.Notes)
 	at.ReadMembers(ctx)
@@ -184,14 +182,14 @@ func (f *StoreFacts) describe(ctx context.Context, at *point.Located) {
 		f.Incomplete = at.Notes[noted]
 	}
 	for _, m := range at.Members() {
-		f.Members = append(f.Members, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...)})
+		f.Members = append(f.Members, recovery.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...)})
 		f.ClientURLs = append(f.ClientURLs, m.ClientURLs...)
 	}
 }
 
 // Recorded returns the highest revision that the point's timeline is known to have had in the store.
 func (f *StoreFacts) Recorded(ctx context.Context) (int64, error) {
-	inv, err := inventory.Take(ctx, f.Repo)
+	inv, err := timeline.TakeInventory(ctx, f.Repo)
 	if err != nil {
 		return 0, err
 	}
@@ -210,12 +208,12 @@ func (f *StoreFacts) Recorded(ctx context.Context) (int64, error) {
 }
 
 // Standing returns how a survivor stands to the store, by the comparison that `restore survivor` has made.
-func Standing(h *survivor.History) memberdata.Standing {
-	return memberdata.AgainstStore(int64(h.Survived), int64(h.Stored), contents[h.Relation])
+func Standing(h *survivor.History) probe.DiskStanding {
+	return probe.DiskAgainstStore(int64(h.Survived), int64(h.Stored), contents[h.Relation])
 }
 
-var contents = map[survivor.Relation]memberdata.Content{
-	survivor.Unproven: memberdata.NotCompared,
-	survivor.Same:     memberdata.Same,
-	survivor.Forked:   memberdata.Forked,
+var contents = map[survivor.Relation]probe.ContentComparison{
+	survivor.Unproven: probe.ContentNotCompared,
+	survivor.Same:     probe.ContentSame,
+	survivor.Forked:   probe.ContentForked,
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -19,13 +19,13 @@ const sameJobWithin = time.Minute
 // chooseBeside returns a data directory, or the only snapshot beside it. unusable is why the directory cannot
 // be used. A snapshot has a SHA-256, but one that was left in a data directory long ago lacks all later
 // writes, and may be of another history. So a snapshot replaces only a directory that is damaged or no newer.
-func chooseBeside(ctx context.Context, s *command.Session, dir *anyfile.File, unusable error,
-) (*anyfile.File, error) {
+func chooseBeside(ctx context.Context, s *command.Session, dir *foreign.File, unusable error,
+) (*foreign.File, error) {
 	isDamaged := fail.ExitCode(unusable) == fail.Wanting
 	if len(dir.Beside) == 1 {
 		f, err := Unpack(ctx, s, dir.Beside[0], s.Flags.SpoolDir)
 		if err == nil && (isDamaged || dir.Time.Sub(f.Time) < sameJobWithin) &&
-			f.Seal(ctx, anyfile.AcceptHashed) == nil && (unusable != nil || f.Revision >= dir.Revision) {
+			f.Seal(ctx, foreign.AcceptHashed) == nil && (unusable != nil || f.Revision >= dir.Revision) {
 			dir.Close()
 			why := "has no later revision"
 			if unusable != nil {

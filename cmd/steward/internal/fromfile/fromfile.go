@@ -9,11 +9,11 @@ import (
 	"os"
 	"os/exec"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/survivor"
 )
 
@@ -61,28 +61,28 @@ func (o *Options) Check(c *command.Call, others ...command.Variable) error {
 }
 
 // Open returns the sealed file, for a command that restores or stores it. The caller must close it.
-func (o *Options) Open(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptHashed, survivor.Options{SkipHashCheck: o.SkipHashCheck})
+func (o *Options) Open(ctx context.Context, s *command.Session) (*foreign.File, error) {
+	return o.open(ctx, s, foreign.AcceptHashed, survivor.Options{SkipHashCheck: o.SkipHashCheck})
 }
 
 // Inspect is Open for a command that only reads. It accepts a copied database, with a warning.
-func (o *Options) Inspect(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptCopied, survivor.Options{SkipHashCheck: true, Force: "it is only read"})
+func (o *Options) Inspect(ctx context.Context, s *command.Session) (*foreign.File, error) {
+	return o.open(ctx, s, foreign.AcceptCopied, survivor.Options{SkipHashCheck: true, Force: "it is only read"})
 }
 
 // Examine is Inspect for a command that gives a verdict. Like a restore, it refuses a log that is of no use.
-func (o *Options) Examine(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptCopied, survivor.Options{SkipHashCheck: o.SkipHashCheck})
+func (o *Options) Examine(ctx context.Context, s *command.Session) (*foreign.File, error) {
+	return o.open(ctx, s, foreign.AcceptCopied, survivor.Options{SkipHashCheck: o.SkipHashCheck})
 }
 
-func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept,
+func (o *Options) open(ctx context.Context, s *command.Session, accept foreign.Accept,
 	log survivor.Options,
-) (*anyfile.File, error) {
+) (*foreign.File, error) {
 	if err := survivor.RefuseV2Snapshot(o.Name); err != nil {
 		return nil, err
 	}
 	f, err := Unpack(ctx, s, o.Name, s.Flags.SpoolDir)
-	if several, ok := errors.AsType[*anyfile.BesideError](err); ok {
+	if several, ok := errors.AsType[*foreign.BesideError](err); ok {
 		if f, err = Unpack(ctx, s, several.Directory, s.Flags.SpoolDir); err == nil {
 			f.Beside = several.Beside
 		}
@@ -91,12 +91,12 @@ func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.A
 		return nil, err
 	}
 	if o.SkipHashCheck {
-		accept = anyfile.AcceptReopened
+		accept = foreign.AcceptReopened
 	}
 	if f.WAL != "" {
 		f.Warnings = append(f.Warnings, "a data directory has no SHA-256: a changed value would not be noticed")
 		err = applyLog(ctx, s, f, log)
-		accept = max(accept, anyfile.AcceptCopied)
+		accept = max(accept, foreign.AcceptCopied)
 	}
 	if err == nil {
 		err = f.Seal(ctx, accept)
@@ -113,7 +113,7 @@ func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.A
 }
 
 // Warn prints the warnings about a file.
-func Warn(c *command.Call, f *anyfile.File) {
+func Warn(c *command.Call, f *foreign.File) {
 	for _, w := range f.Warnings {
 		c.Warn("%s: %s", f.Name, w)
 	}
@@ -121,10 +121,10 @@ func Warn(c *command.Call, f *anyfile.File) {
 
 // applyLog adds the writes that only the log of a data directory has. With SkipHashCheck, a failure is a
 // warning.
-func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, o survivor.Options) error {
+func applyLog(ctx context.Context, s *command.Session, f *foreign.File, o survivor.Options) error {
 	machine := s.Machine()
 	own, _ := machine.Etcd(s.EtcdName())
-	o.Programs = setup.Binaries(machine, own)
+	o.Programs = control.Binaries(machine, own)
 	if program, err := exec.LookPath("etcd"); err == nil {
 		o.Programs = append(o.Programs, program)
 	}

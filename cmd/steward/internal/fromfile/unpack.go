@@ -10,12 +10,11 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -23,21 +22,21 @@ import (
 
 // Names reports whether an argument that is no other restore point is meant as a file.
 func Names(arg string) bool {
-	input, _ := anyfile.Split(arg)
+	input, _ := foreign.SplitEntry(arg)
 	_, err := os.Lstat(input)
 	return err == nil || input == "-" || strings.Contains(input, "/") && strings.Trim(input, "0123456789/: ") != ""
 }
 
 // Unpack finds the database in an input, and neither checks it nor applies its log. scratch may be empty.
-func Unpack(ctx context.Context, s *command.Session, name, scratch string) (*anyfile.File, error) {
-	o := anyfile.Options{Scratch: scratch, Progress: s.Bars.Update}
+func Unpack(ctx context.Context, s *command.Session, name, scratch string) (*foreign.File, error) {
+	o := foreign.Options{Scratch: scratch, Progress: s.Bars.Update}
 	o.Identities = func() (_ []age.Identity, err error) {
 		s.TypedIdentities, err = s.IdentitiesOrAsk(ctx)
 		return s.TypedIdentities, err
 	}
 	name = strings.TrimPrefix(name, "file://")
-	input, _ := anyfile.Split(name)
-	if stored, ok := anyfile.ParseObject(input); ok {
+	input, _ := foreign.SplitEntry(name)
+	if stored, ok := foreign.ParseObject(input); ok {
 		if f, err := fetchBackup(ctx, s, input, stored, o); !errors.Is(err, errNoRepository) {
 			return f, err
 		}
@@ -48,22 +47,24 @@ func Unpack(ctx context.Context, s *command.Session, name, scratch string) (*any
 			return nil, s.Usage("standard input is a terminal: pipe the file into the command")
 		}
 		stdin := func() (io.ReadCloser, error) { return io.NopCloser(s.Stdin), nil }
-		return anyfile.Read(ctx, name, anyfile.Stream{Open: stdin}, o)
+		return foreign.Read(ctx, name, foreign.Stream{Open: stdin}, o)
 	case isURL(input):
 		in, err := findObject(ctx, s, input)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", input, err)
 		}
-		return anyfile.Read(ctx, name, in, o)
+		return foreign.Read(ctx, name, in, o)
 	case strings.Contains(input, "://"):
 		return nil, fail.New(fail.Usage, errors.New("only s3:// and az:// URLs can be read"),
 			"download the file first, or pipe it into --from-file -")
 	}
-	return anyfile.Open(ctx, name, o)
+	return foreign.Open(ctx, name, o)
 }
 
 // isURL reports whether an input is an object of a store on a server.
-func isURL(input string) bool { return strings.Contains(input, "://") && ability.OfURL(input).Shared }
+func isURL(input string) bool {
+	return strings.Contains(input, "://") && store.AbilitiesOfURL(input).Shared
+}
 
 // openStore opens another store with the S3 settings of this run.
 func openStore(ctx context.Context, s *command.Session, url string) (store.Store, error) {
@@ -72,7 +73,7 @@ func openStore(ctx context.Context, s *command.Session, url string) (store.Store
 	return (&command.Session{Call: s.Call, Config: &cfg}).OpenStore(ctx)
 }
 
-func findObject(ctx context.Context, s *command.Session, url string) (in anyfile.Stream, err error) {
+func findObject(ctx context.Context, s *command.Session, url string) (in foreign.Stream, err error) {
 	const advice = "name one object, as in s3://bucket/etcd/snapshot.db.gz; for a repository of steward, use --store"
 	scheme, path, _ := strings.Cut(url, "://")
 	bucket, key, _ := strings.Cut(path, "/")
@@ -93,15 +94,15 @@ func findObject(ctx context.Context, s *command.Session, url string) (in anyfile
 		}
 	}
 	get := func() (io.ReadCloser, error) { return st.Get(ctx, key, 0, -1) }
-	return anyfile.Stream{Open: get, Size: info.Size, Time: info.Modified}, err
+	return foreign.Stream{Open: get, Size: info.Size, Time: info.Modified}, err
 }
 
 // errNoRepository is returned for an object that was downloaded with its directories, and nothing else.
 var errNoRepository = errors.New("no repository")
 
 // fetchBackup reads an object of a repository as --id would: its path must be no way around its signature.
-func fetchBackup(ctx context.Context, s *command.Session, name string, at anyfile.Object, o anyfile.Options,
-) (*anyfile.File, error) {
+func fetchBackup(ctx context.Context, s *command.Session, name string, at foreign.Object, o foreign.Options,
+) (*foreign.File, error) {
 	st, err := openStore(ctx, s, at.Store)
 	if err != nil {
 		return nil, err
@@ -122,5 +123,5 @@ func fetchBackup(ctx context.Context, s *command.Session, name string, at anyfil
 		return nil, fail.Hint(err, hint.Join("; ", command.AdviceFor(err),
 			hint.Plain("a copy of the object outside the repository is read unauthenticated")))
 	}
-	return anyfile.Fetch(ctx, name, r, l.Snapshot, o)
+	return foreign.Fetch(ctx, name, r, l.Snapshot, o)
 }

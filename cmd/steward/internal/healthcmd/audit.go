@@ -6,11 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
-	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -23,7 +22,7 @@ type auditOptions struct{ last int }
 
 // Audit returns `steward audit`.
 func Audit() *command.Spec {
-	o := &auditOptions{last: screen.ShownByDefault}
+	o := &auditOptions{last: command.DefaultRows}
 	return &command.Spec{
 		Name: "audit", Summary: "show who ran which changing command, and with which result",
 		Help: `Lists the cluster's audit log, the newest entries first.
@@ -46,7 +45,7 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	log, err := audit.Read(ctx, r.Documents(), o.last)
+	log, err := coord.ReadAudit(ctx, r.Documents(), o.last)
 	if err != nil {
 		return err
 	}
@@ -66,8 +65,8 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 	if len(log.Records) == 0 {
 		s.Note("the audit log in %s is empty", r.Store())
 	}
-	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r audit.Record) bool { return r.Problem == "" })
-	if len(bad) > 0 && !slices.ContainsFunc(bad, func(r audit.Record) bool { return !r.Unreadable }) {
+	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r coord.AuditRecord) bool { return r.Problem == "" })
+	if len(bad) > 0 && !slices.ContainsFunc(bad, func(r coord.AuditRecord) bool { return !r.Unreadable }) {
 		return command.Wanting(damage.UnreadableHint(), "%s unreadable", term.Counted(len(bad), "entry is", "entries are"))
 	}
 	if len(bad) > 0 {
@@ -77,7 +76,7 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 	return nil
 }
 
-func auditTable(p *term.Page, records []audit.Record) {
+func auditTable(p *term.Page, records []coord.AuditRecord) {
 	if len(records) == 0 {
 		return
 	}
@@ -115,7 +114,7 @@ func exitWord(exit int) string {
 }
 
 // signedWord returns the state of an entry's signature. It names a signer whom the entry does not name.
-func signedWord(r audit.Record) string {
+func signedWord(r coord.AuditRecord) string {
 	switch {
 	case r.Unreadable:
 		return "unreadable"

@@ -6,29 +6,29 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/endpoint"
+	"etcd-steward/internal/probe"
 )
 
 func TestContact(t *testing.T) {
 	t.Parallel()
 	plain := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
 	secure := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true, TLS: true})
-	for url, want := range map[string]incident.Reply{
-		plain.PeerURL(0):               incident.Greeted,
-		secure.Endpoint(0):             incident.Refused,
-		"http://" + lab.NoListener:     incident.Closed,
-		"http://" + lab.BlackHole(t):   incident.NoReply,
-		"http://nowhere..invalid:2380": incident.NoReply,
+	for url, want := range map[string]recovery.Reply{
+		plain.PeerURL(0):               recovery.Greeted,
+		secure.Endpoint(0):             recovery.Refused,
+		"http://" + lab.NoListener:     recovery.Closed,
+		"http://" + lab.BlackHole(t):   recovery.NoReply,
+		"http://nowhere..invalid:2380": recovery.NoReply,
 	} {
-		access := endpoint.Access{Timeout: time.Minute}
-		if want == incident.NoReply { // only these wait for the timeout
+		access := probe.EndpointAccess{Timeout: time.Minute}
+		if want == recovery.NoReply { // only these wait for the timeout
 			access.Timeout = 100 * time.Millisecond
 		}
-		got := contact(t.Context(), access, incident.Member{PeerURL: url})
-		if got.Reply != want || (got.Reason == "") != (want == incident.Greeted) {
+		got := contact(t.Context(), access, recovery.Member{PeerURL: url})
+		if got.Reply != want || (got.Reason == "") != (want == recovery.Greeted) {
 			t.Errorf("%s: got %+v, want %s", url, got, want)
 		}
 	}
@@ -40,7 +40,7 @@ func TestContactNamesMTU(t *testing.T) {
 	mute := forge.Must((&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0"))
 	defer func() { _ = mute.Close() }()
 	for at, want := range map[string]bool{mute.Addr().String(): true, lab.BlackHole(t): false} {
-		got := contact(t.Context(), endpoint.Access{Timeout: time.Second}, incident.Member{PeerURL: "https://" + at})
+		got := contact(t.Context(), probe.EndpointAccess{Timeout: time.Second}, recovery.Member{PeerURL: "https://" + at})
 		if strings.Contains(got.Reason, "MTU") != want {
 			t.Errorf("%s: got %q", at, got.Reason)
 		}

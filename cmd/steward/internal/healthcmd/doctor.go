@@ -11,12 +11,10 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health/doctor"
-	"etcd-steward/membership/health/doctor/logs"
 )
 
 type doctorOptions struct {
@@ -43,7 +41,7 @@ them. Unlike steward health, it uses no network. Exits with 1 if the input is em
 		Flags: []*command.Flag{
 			command.String(&o.unit, "unit", "read the journal of this systemd `UNIT`").Alias("u"),
 			command.Int(&o.lines, "lines", "read this `NUMBER` of the journal's last lines").Alias("n").
-				DefaultText(strconv.Itoa(logs.DefaultLines)),
+				DefaultText(strconv.Itoa(doctor.DefaultLines)),
 		},
 		Uses:    command.WhichEtcd,
 		RunBare: o.run,
@@ -60,19 +58,19 @@ func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
 	case strings.HasPrefix(unit, "-"):
 		return c.Usage("-u %s: want the name of a unit, as in etcd.service", unit)
 	case lines > 0 && len(c.Arguments) > 0:
-		return c.Usage("%v", logs.ErrWhole)
+		return c.Usage("%v", doctor.ErrNotJournal)
 	}
-	var log logs.Log
+	var log doctor.Log
 	var err error
 	switch {
 	case unit != "":
-		log, err = logs.Journal(ctx, unit, lines)
+		log, err = doctor.ReadJournal(ctx, unit, lines)
 	case len(c.Arguments) > 1:
 		return diagnoseFiles(ctx, c)
 	case len(c.Arguments) == 0 && c.EtcdName() == "" && len(c.Machine().Etcds) > 1:
 		return diagnoseEtcds(ctx, c, lines)
 	case len(c.Arguments) > 0:
-		log, err = logs.File(ctx, file, c.Stdin)
+		log, err = doctor.ReadFile(ctx, file, c.Stdin)
 	default:
 		log, err = diagnoseOwn(ctx, c.Machine(), c.EtcdName(), lines)
 	}
@@ -96,18 +94,18 @@ func completeSteps(c *command.Call, found []doctor.Found) {
 	}
 }
 
-func hasFindings(log logs.Log) bool { return log.Report != nil && len(log.Found) > 0 }
+func hasFindings(log doctor.Log) bool { return log.Report != nil && len(log.Found) > 0 }
 
 // severalLogs has the fields of one log for their sum, since a pattern such as *.log can match one or many.
 type severalLogs struct {
-	logs.Log
-	Logs []logs.Log `json:"logs"`
+	doctor.Log
+	Logs []doctor.Log `json:"logs"`
 }
 
 // diagnoseFiles reads each file on its own: the start of one member does not resolve another one's problem.
 func diagnoseFiles(ctx context.Context, c *command.Call) error {
-	return diagnoseEach(ctx, c, c.Arguments, func(file string) (logs.Log, error) {
-		return logs.File(ctx, file, c.Stdin)
+	return diagnoseEach(ctx, c, c.Arguments, func(file string) (doctor.Log, error) {
+		return doctor.ReadFile(ctx, file, c.Stdin)
 	})
 }
 
@@ -118,7 +116,7 @@ func diagnoseEtcds(ctx context.Context, c *command.Call, lines int) error {
 	for _, e := range m.Etcds {
 		names = append(names, e.Name)
 	}
-	return diagnoseEach(ctx, c, names, func(name string) (logs.Log, error) {
+	return diagnoseEach(ctx, c, names, func(name string) (doctor.Log, error) {
 		log, err := diagnoseOwn(ctx, m, name, lines)
 		if hasFindings(log) {
 			completeSteps(c.For(command.Target{Etcd: name}), log.Found)
@@ -127,9 +125,9 @@ func diagnoseEtcds(ctx context.Context, c *command.Call, lines int) error {
 	})
 }
 
-func diagnoseEach(ctx context.Context, c *command.Call, names []string, read func(string) (logs.Log, error),
+func diagnoseEach(ctx context.Context, c *command.Call, names []string, read func(string) (doctor.Log, error),
 ) error {
-	sum := severalLogs{Log: logs.Log{
+	sum := severalLogs{Log: doctor.Log{
 		Name: fmt.Sprintf("the set of %d logs", len(names)), Report: &doctor.Report{Found: []doctor.Found{}},
 	}}
 	var unread []error
@@ -166,7 +164,7 @@ func diagnoseEach(ctx context.Context, c *command.Call, names []string, read fun
 }
 
 // doctorVerdict returns the command's result. A finding counts even if other input could not be read.
-func doctorVerdict(ctx context.Context, c *command.Call, log logs.Log, unread ...error) error {
+func doctorVerdict(ctx context.Context, c *command.Call, log doctor.Log, unread ...error) error {
 	var open []doctor.Found
 	if hasFindings(log) {
 		open = slices.DeleteFunc(slices.Clone(log.Found), func(f doctor.Found) bool { return f.Over })
@@ -188,7 +186,7 @@ var logKinds = map[string]string{
 	doctor.KindKubernetes: "written by a Kubernetes component, not by etcd: it shows only how etcd answers",
 }
 
-func printDiagnosis(p *term.Page, log logs.Log) {
+func printDiagnosis(p *term.Page, log doctor.Log) {
 	if log.Kind != "" {
 		p.Line("log: %s", logKinds[log.Kind])
 		p.Line("")
@@ -221,7 +219,7 @@ func printDiagnosis(p *term.Page, log logs.Log) {
 		if f.Example != "" {
 			fields = append(fields, "line", f.Example)
 		}
-		p.Fields(append(fields, screen.Repeated("next", f.Next)...)...)
+		p.Fields(append(fields, command.RepeatedFields("next", f.Next)...)...)
 	}
 	if log.Cut > 0 {
 		p.Line("")

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // thoroughTimeout is for a survey that a repair follows. There, a slow store must not look like none.

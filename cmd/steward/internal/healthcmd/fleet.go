@@ -8,13 +8,12 @@ import (
 	"strings"
 	"time"
 
-	overview "etcd-steward/cmd/internal/health/fleet"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // Fleet returns `steward fleet`.
@@ -41,14 +40,14 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	o := overview.Options{
+	o := checkup.FleetOptions{
 		Store: st, Trust: s.TrustPolicy, Only: s.Flags.Cluster,
 		Progress: func(done, total int) { s.Bars.UpdateCount("clusters", done, total) },
 	}
 	if s.Config.Path() != "" && s.GivenOrEnv(&s.Flags.Store) == "" {
 		o.Expected = namedClusters(s.Config)
 	}
-	rows, err := overview.Read(ctx, o)
+	rows, err := checkup.ReadFleet(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -69,7 +68,7 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	if o.Only != "" {
 		advice = hint.F("for the next commands, on one of its masters: {steward health}").Elsewhere()
 	}
-	n := len(slices.DeleteFunc(slices.Clone(rows), func(r overview.Row) bool { return !r.State.Wanting() }))
+	n := len(slices.DeleteFunc(slices.Clone(rows), func(r checkup.FleetRow) bool { return !r.State.Wanting() }))
 	return command.Wanting(advice, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
 		rows[0].Cluster)
 }
@@ -86,13 +85,13 @@ func namedClusters(cfg *config.Config) (names []string) {
 }
 
 // fleetTable prints the rows, and below them all findings or the worst one of each wanting cluster.
-func fleetTable(p *term.Page, rows []overview.Row, allFindings bool, now time.Time) {
+func fleetTable(p *term.Page, rows []checkup.FleetRow, allFindings bool, now time.Time) {
 	if len(rows) == 0 {
 		return
 	}
 	t := term.NewTable("cluster", "state", ">backup", "+>revision", "+signed by", "+verified", ">recorded",
 		">window", ">drill", ">found", ">size", "+daemons")
-	count, unpinned := map[overview.State]int{}, 0
+	count, unpinned := map[checkup.FleetState]int{}, 0
 	for _, r := range rows {
 		if count[r.State]++; !r.Pinned && r.Backup != nil {
 			unpinned++
@@ -106,7 +105,7 @@ func fleetTable(p *term.Page, rows []overview.Row, allFindings bool, now time.Ti
 	}
 	p.Table(t)
 	var parts []string
-	for _, state := range overview.States() {
+	for _, state := range checkup.FleetStates() {
 		if count[state] > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count[state], state))
 		}
@@ -120,12 +119,12 @@ func fleetTable(p *term.Page, rows []overview.Row, allFindings bool, now time.Ti
 	}
 }
 
-func fleetCells(r overview.Row, now time.Time) []any {
+func fleetCells(r checkup.FleetRow, now time.Time) []any {
 	backup, revision, signed, verified := "-", "-", "-", "-"
 	recorded, window, drill, size := "-", "-", "-", "-"
 	if b := r.Backup; b != nil {
 		backup, revision, signed = term.Age(now.Sub(b.Time)), fmt.Sprint(b.Revision), b.Signed.String()
-		verified = screen.LastVerified(r.Verified, b.Confirmation, now)
+		verified = command.LastVerified(r.Verified, b.Confirmation, now)
 	}
 	if !r.Recorded.IsZero() {
 		recorded = term.Age(now.Sub(r.Recorded))
@@ -153,7 +152,7 @@ func fleetCells(r overview.Row, now time.Time) []any {
 	}
 }
 
-func findingLine(f overview.Finding) string {
+func findingLine(f checkup.FleetFinding) string {
 	text := f.Text
 	if f.Member != "" {
 		text = f.Member + ": " + text

@@ -9,16 +9,15 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 type healthOptions struct{ watch, freshHash bool }
@@ -111,7 +110,7 @@ func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 // tally counts the causes by severity.
 func tally(findings []health.Finding) string {
 	n := map[health.Severity]int{}
-	for _, group := range screen.ByCause(findings) {
+	for _, group := range command.GroupByCause(findings) {
 		n[health.Worst(group)]++
 	}
 	var all []string
@@ -126,17 +125,17 @@ func tally(findings []health.Finding) string {
 
 // healthReport is the answer of `health`.
 type healthReport struct {
-	Time      time.Time           `json:"time"`
-	Cluster   string              `json:"cluster"`
-	ClusterID string              `json:"cluster_id,omitempty"`
-	Verdict   health.Severity     `json:"verdict"` // the worst severity
-	State     screen.ClusterState `json:"state"`
-	Members   []screen.MemberRow  `json:"members"`
-	Compared  *comparison         `json:"compared,omitempty"`
-	Backup    *backupReport       `json:"backup"`
-	Standby   *health.Standby     `json:"standby,omitempty"`
-	Findings  []health.Finding    `json:"findings"`
-	Checks    []health.Check      `json:"checks"`
+	Time      time.Time            `json:"time"`
+	Cluster   string               `json:"cluster"`
+	ClusterID string               `json:"cluster_id,omitempty"`
+	Verdict   health.Severity      `json:"verdict"` // the worst severity
+	State     command.ClusterState `json:"state"`
+	Members   []command.MemberRow  `json:"members"`
+	Compared  *comparison          `json:"compared,omitempty"`
+	Backup    *backupReport        `json:"backup"`
+	Standby   *health.Standby      `json:"standby,omitempty"`
+	Findings  []health.Finding     `json:"findings"`
+	Checks    []health.Check       `json:"checks"`
 	// Recover is the command that repairs what was found, if this is a master and it can.
 	Recover hint.Text `json:"recover,omitzero"`
 	// NotChecked is the line on what the checks could not see.
@@ -164,13 +163,13 @@ type backupReport struct {
 	RestoreSeconds  float64   `json:"drill_restore_seconds,omitempty"`
 }
 
-func newHealthReport(c *command.Call, cluster string, in health.Input, outlook incident.Outlook,
+func newHealthReport(c *command.Call, cluster string, in health.Input, outlook recovery.Outlook,
 ) healthReport {
 	examined := health.Examine(in)
 	findings := c.CompleteFindings(examined.Findings)
 	r := healthReport{
 		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
-		State: screen.StateOf(in.View), Members: screen.MemberRows(in.View), Compared: comparisonOf(in.View),
+		State: command.ClusterStateOf(in.View), Members: command.MemberRows(in.View), Compared: comparisonOf(in.View),
 		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
 		Checks: examined.Checks, NotChecked: examined.NotChecked(),
 	}
@@ -197,7 +196,7 @@ func newHealthReport(c *command.Call, cluster string, in health.Input, outlook i
 // keepFirstAdvice gives a person one thing to type, where `steward recover` helps.
 func (r *healthReport) keepFirstAdvice() {
 	for i, f := range r.Findings {
-		r.Findings[i].Next = incident.FirstAdvice(f, incident.Helpful, r.Recover).String()
+		r.Findings[i].Next = recovery.FirstAdvice(f, recovery.Helpful, r.Recover).String()
 	}
 }
 
@@ -215,7 +214,7 @@ func (r healthReport) printReport(p *term.Page, now time.Time) {
 	if !r.Recover.IsZero() && !p.Wide {
 		p.Line("To see the single commands instead, add -o wide.")
 	}
-	screen.PrintFindings(p, causeFirst(r.Findings))
+	command.PrintFindings(p, causeFirst(r.Findings))
 }
 
 // causeFirst moves the finding that explains others to the top. JSON keeps the order of the kinds.
@@ -250,8 +249,8 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 			">lag", "+hash", "certificate")
 		for _, m := range r.Members {
 			t.Row(m.Label(), m.Role, m.Status(), m.Version,
-				screen.SizeOrNothing(m.DBSize), screen.SizeOrNothing(m.DBInUse),
-				screen.SizeOrNothing(m.Quota), m.Number(uint64(max(m.Revision, 0))), m.Number(m.Lag), m.Hash,
+				command.SizeOrNothing(m.DBSize), command.SizeOrNothing(m.DBInUse),
+				command.SizeOrNothing(m.Quota), m.Number(uint64(max(m.Revision, 0))), m.Number(m.Lag), m.Hash,
 				m.Certificate(now))
 		}
 		p.Line("")
@@ -265,7 +264,7 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 		p.Line("")
 		p.Line("Backups in %s: %s.", r.Backup.Store, r.Backup.text(now))
 	}
-	screen.StandbyLine(p, r.Standby, now)
+	command.StandbyLine(p, r.Standby, now)
 	if r.NotChecked != "" && len(r.Members) > 0 {
 		p.Line("")
 		p.Line("Not checked: %s.", r.NotChecked)

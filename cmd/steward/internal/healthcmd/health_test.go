@@ -3,8 +3,8 @@ package healthcmd
 import (
 	"testing"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/hint"
-	"etcd-steward/membership/health"
 )
 
 // TestLeadsWithRecoverAfterElection: if the stopped member was the leader, no replacement is advised yet.

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/term/live"
-	"etcd-steward/membership/health"
 )
 
 // drawEvery is how often --watch examines the cluster.
@@ -31,7 +30,7 @@ func watchHealth(ctx context.Context, s *command.Session, k *checkup.Checkup) er
 			if err != nil {
 				return err
 			}
-			outlook := incident.Outlook{Helps: incident.Helps(in, health.Judge(in))}
+			outlook := recovery.Outlook{Helps: recovery.Helps(in, health.Judge(in))}
 			draw(healthFrame(s.Call, newHealthReport(s.Call, k.Cluster.Name, in, outlook)))
 			select {
 			case <-ctx.Done():
@@ -51,14 +50,14 @@ func healthFrame(c *command.Call, r healthReport) live.Frame {
 	p := c.Page()
 	r.printState(p, r.Time)
 	p.Line("")
-	frame := live.Frame{Title: screen.WatchTitle(r.Time, drawEvery), Text: p.String()}
+	frame := live.Frame{Title: command.WatchTitle(r.Time, drawEvery), Text: p.String()}
 	seen := map[string]int{} // a member can have several findings of one kind
 	for _, f := range r.Findings {
 		details, key := c.Page(), fmt.Sprintf("%s %s", f.Kind, f.Member)
-		screen.PrintFindingDetails(details, f)
+		command.PrintFindingDetails(details, f)
 		seen[key]++
 		frame.Items = append(frame.Items, live.Item{
-			Key: fmt.Sprintf("%s %d", key, seen[key]), Summary: term.Clean(screen.FindingTitle(f)),
+			Key: fmt.Sprintf("%s %d", key, seen[key]), Summary: term.Clean(command.FindingTitle(f)),
 			Details: details.String(),
 		})
 	}

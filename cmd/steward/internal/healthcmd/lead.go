@@ -9,53 +9,51 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/controlplane"
-	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
-	"etcd-steward/membership/health"
-	"etcd-steward/membership/health/doctor"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/doctor"
 	"etcd-steward/membership/pki/check"
-	"etcd-steward/membership/pki/check/collect"
 )
 
 // glance completes a master's facts without reading its data, which it takes to be sound if there is any.
-func glance(ctx context.Context, own examiner.Member, f *incident.Master) {
+func glance(ctx context.Context, own examiner.Member, f *recovery.Master) {
 	m, e, isDown := own.Machine, own.Etcd, own.Start.Down
 	id, unknown := m.Whose(e)
 	hasData := !errors.Is(unknown, host.ErrNoIdentity) || !isDown
 	f.Host, f.Running = command.Hostname(), !isDown
 	if hasData { // the search for misplaced data is only for a directory that is known to have none
-		f.Disk.State = incident.InUse
-		f.Disk.Cluster, f.Disk.Member = incident.ID(id.Cluster), incident.ID(id.Member)
+		f.Disk.State = recovery.InUse
+		f.Disk.Cluster, f.Disk.Member = recovery.ID(id.Cluster), recovery.ID(id.Member)
 	}
 	f.Self.ID, f.Store.Cluster = f.Disk.Member, f.Disk.Cluster // another cluster in the store is a finding
 	FindSettings(m, e, f)
 	own.FindObstacle(ctx, f)
 	if hasData && isDown {
-		f.Disk.State, f.Disk.Reach = incident.Sound, f.Store.Revision
+		f.Disk.State, f.Disk.Reach = recovery.Sound, f.Store.Revision
 	}
 	if !hasData { // such a start fails for many reasons, which a rejoin removes
 		own.Ended = nil
 	}
-	hasQuorum := slices.ContainsFunc(f.Sides, func(s incident.Side) bool { return s.Quorum })
+	hasQuorum := slices.ContainsFunc(f.Sides, func(s recovery.Side) bool { return s.Quorum })
 	if !hasData && hasQuorum && f.Obstacle == f.Certificates { // a rejoin issues them
 		f.Obstacle, f.Certificates = nil, nil
 	}
-	if hasData && isDown && setup.WrongOwner(m, e) != "" {
-		owner, _ := setup.DataOwner(m, e)
+	if hasData && isDown && control.WrongOwner(m, e) != "" {
+		owner, _ := control.DataOwner(m, e)
 		f.Disk.RightOwner = owner.String()
 	}
 	FindCauses(ctx, own, f)
 }
 
 // foresee adds this machine's causes to what health judges, and returns what `steward recover` would do.
-func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) incident.Outlook {
+func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) recovery.Outlook {
 	m := k.Machine
 	e, start := examineMachine(ctx, s, k, in)
 	if e != nil && isAnswering(e, in.View) {
@@ -65,7 +63,7 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 	}
 	findings := health.Judge(*in)
 	if e == nil || in.View.Unasked || (!e.Serves(k.Access.Endpoints) && !isAnswering(e, in.View)) {
-		return incident.Outlook{Helps: incident.Helps(*in, findings)}
+		return recovery.Outlook{Helps: recovery.Helps(*in, findings)}
 	}
 	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
@@ -74,13 +72,13 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 	case start != nil:
 		own.Start = *start
 	case e.Held || in.Obstacle != nil || isAnswering(e, in.View): // a healthy member must cause no delay
-		own.Start = diagnosis.Latest(ctx, setup.NewControl(m), e)
+		own.Start = diagnosis.Latest(ctx, control.New(m), e)
 	default:
-		own.Start = diagnosis.Settled(ctx, setup.NewControl(m), e)
+		own.Start = diagnosis.Settled(ctx, control.New(m), e)
 	}
 	own.Start.Down = own.Start.Down && !isAnswering(e, in.View) // its process may not be visible to this user
 	own.Ended = own.Start.Ended(ctx)
-	f := incident.Observe(*in, findings)
+	f := recovery.Observe(*in, findings)
 	if !own.Start.Down && !isAnswering(e, in.View) {
 		members, _ := AskOwnPeerPort(ctx, m, e)
 		f.Disk.Voters = VotersOf(members)
@@ -89,11 +87,11 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 	if len(f.Findings) > 0 {
 		ContactPeers(ctx, own, &f)
 	}
-	outlook := incident.Foresee(f)
-	outlook.Helps = outlook.Helps && incident.Applies(*in)
+	outlook := recovery.Foresee(f)
+	outlook.Helps = outlook.Helps && recovery.Applies(*in)
 	addCauses(in, f, outlook.Cause)
 	if ownSide(f) != nil && m.Owner == nil && os.Geteuid() == 0 {
-		if failing := controlplane.Failing(ctx, m, controlplane.EtcdStarted(m)); failing != nil {
+		if failing := diagnosis.FailingProgram(ctx, m, diagnosis.EtcdStarted(m)); failing != nil {
 			fault := faultOf(*failing, f)
 			fault.Text += notOfEtcd
 			in.Examined.ControlPlane = &fault
@@ -105,7 +103,7 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 const notOfEtcd = "; etcd must not be restored for that"
 
 // addCauses hands health the cause that leads, if there is one, and those that are worth a warning.
-func addCauses(in *health.Input, f incident.Master, lead *incident.Cause) {
+func addCauses(in *health.Input, f recovery.Master, lead *recovery.Cause) {
 	here := &in.Examined
 	// For a split brain or expired certificates, health has compared more than one machine can show.
 	isExplained := slices.ContainsFunc(f.Findings, func(found health.Finding) bool {
@@ -128,14 +126,14 @@ func addCauses(in *health.Input, f incident.Master, lead *incident.Cause) {
 	}
 }
 
-func faultOf(c incident.Cause, f incident.Master) host.Fault {
+func faultOf(c recovery.Cause, f recovery.Master) host.Fault {
 	var steps []hint.Text
 	for _, step := range c.Remedy {
 		steps = append(steps, hint.Parse(step))
 	}
 	return host.Fault{
 		Member: f.Self.Label(), Text: c.Text, Evidence: joinGiven(c.Output, c.File, c.Likely),
-		Next: hint.Join("; ", steps...).Or(hint.Plain("remove the cause")), IsSlowDisk: c.ID == incident.SlowDisk,
+		Next: hint.Join("; ", steps...).Or(hint.Plain("remove the cause")), IsSlowDisk: c.ID == recovery.SlowDisk,
 	}
 }
 
@@ -146,10 +144,10 @@ func joinGiven(parts ...string) string {
 // leadWithCauses puts the present causes before the other findings of an etcd's own log, in their order.
 func leadWithCauses(ctx context.Context, own examiner.Member, found []doctor.Found) []doctor.Found {
 	if own.Start.Down || len(found) > 0 {
-		own.Roles = check.Judge(collect.Machine(ctx, own.Machine, collect.Options{}), time.Now())
+		own.Roles = check.Judge(check.CollectMachine(ctx, own.Machine, check.CollectOptions{}), time.Now())
 	}
 	own.Ended = own.Start.Ended(ctx)
-	f := incident.Master{Store: incident.NoStore(), Disk: incident.Disk{State: incident.NoData}}
+	f := recovery.Master{Store: recovery.NoStore(), Disk: recovery.Disk{State: recovery.NoData}}
 	glance(ctx, own, &f)
 	f.Unstarted = nil // the finding not-running has it
 	// The log alone cannot tell restarts that somebody has asked for.
@@ -157,9 +155,9 @@ func leadWithCauses(ctx context.Context, own examiner.Member, found []doctor.Fou
 		isRestart := f.ID == doctor.UnknownID && f.Over && strings.Contains(f.Example, "starting an etcd server")
 		// An etcd that still lacks a quorum keeps saying so.
 		isPast := f.Last.Time != nil && time.Since(*f.Last.Time) > diagnosis.Present
-		return isRestart || (f.ID == incident.NoQuorum && !f.Over && isPast && !own.Start.Down)
+		return isRestart || (f.ID == recovery.NoQuorum && !f.Over && isPast && !own.Start.Down)
 	})
-	causes, lead := incident.Causes([]incident.Master{f}), []doctor.Found{}
+	causes, lead := recovery.Causes([]recovery.Master{f}), []doctor.Found{}
 	if !own.Start.Down && (len(causes) == 0 || !causes[0].Lasts()) {
 		lead = crashing(ctx, own.Machine, f)
 	}
@@ -171,7 +169,7 @@ func leadWithCauses(ctx context.Context, own examiner.Member, found []doctor.Fou
 				rest[i].Next = c.Remedy
 			}
 			lead, rest = append(lead, rest[i]), slices.Delete(rest, i, i+1)
-		case c.IsAlarm(), c.Lasts() && c.Kind != incident.OfUnknown && (own.Start.Down || len(found) > 0):
+		case c.IsAlarm(), c.Lasts() && c.Kind != recovery.OfUnknown && (own.Start.Down || len(found) > 0):
 			lead = append(lead, foundOf(c, f, own.Start.Down))
 		}
 	}
@@ -179,8 +177,8 @@ func leadWithCauses(ctx context.Context, own examiner.Member, found []doctor.Fou
 }
 
 // crashing returns the first program of the control plane that cannot run, if there is one.
-func crashing(ctx context.Context, m *host.Machine, f incident.Master) []doctor.Found {
-	c := controlplane.FailingByFiles(ctx, m, controlplane.EtcdStarted(m))
+func crashing(ctx context.Context, m *host.Machine, f recovery.Master) []doctor.Found {
+	c := diagnosis.FailingProgramByFiles(ctx, m, diagnosis.EtcdStarted(m))
 	if c == nil {
 		return []doctor.Found{}
 	}
@@ -189,7 +187,7 @@ func crashing(ctx context.Context, m *host.Machine, f incident.Master) []doctor.
 }
 
 // foundOf describes a cause that etcd's log does not show.
-func foundOf(c incident.Cause, f incident.Master, isDown bool) doctor.Found {
+func foundOf(c recovery.Cause, f recovery.Master, isDown bool) doctor.Found {
 	found := doctor.Found{
 		ID: cmp.Or(c.ID, string(c.Kind)), Severity: doctor.Warning, Means: c.Text, Example: c.Output,
 		Cause: joinGiven(c.File, c.Likely), Next: c.Remedy,

@@ -8,22 +8,22 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
-	"etcd-steward/cmd/internal/incident/surplus"
-	"etcd-steward/cmd/internal/restore/leftout"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
-	"etcd-steward/membership/health/doctor/logs"
 	"etcd-steward/membership/pki/check"
-	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
+	"etcd-steward/restore/survivor"
 )
 
 // examineMachine adds what only root can find out on a master, and stewardd therefore cannot. It returns
@@ -41,14 +41,14 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	here := &in.Examined
 	if len(in.View.Answering()) > 0 {
 		in.LeftOut = append(in.LeftOut,
-			leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)...)
+			planner.AskLeftOut(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)...)
 		in.View.Primary = primaryMembers(ctx, s, own, in.View)
-		here.Unread = append(here.Unread, leftout.Unread(s.StateDir())...)
+		here.Unread = append(here.Unread, planner.UnreadLeftOut(s.StateDir())...)
 	}
 	in.Obstacle, start = findOwnObstacle(ctx, m, own, *in)
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
-		in.Unrestorable = act.CheckLayout(m, own)
+		in.Unrestorable = cluster.CheckLayout(m, own)
 	}
 	if len(in.View.Answering()) > 0 {
 		findSurplus(reading, k, own, in)
@@ -57,7 +57,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 }
 
 func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in *health.Input) {
-	here, found := &in.Examined, surplus.Find(ctx, k.Machine, own, k.Access, in.View)
+	here, found := &in.Examined, survivor.FindSurplus(ctx, k.Machine, own, k.Access, in.View)
 	here.Surplus = found.Status
 	switch found.State {
 	case fact.Absent:
@@ -78,7 +78,7 @@ func findDoubt(ctx context.Context, suspect examiner.Suspect, in *health.Input) 
 		return
 	}
 	here.Doubt = "it began at " + term.Time(suspect.Founding.At) + ", and " + d.Cause.Text
-	here.DoubtNext = incident.DoubtAdvice(*d.Cause, suspect.Etcd.Member())
+	here.DoubtNext = recovery.DoubtAdvice(*d.Cause, suspect.Etcd.Member())
 	// The earlier cluster may still run on the other masters, and then neither command is right.
 	if slices.ContainsFunc(d.Earlier, func(e examiner.EarlierData) bool { return len(e.Voters) > 1 }) {
 		here.DoubtNext = hint.F("to ask the other masters, and for the ways on: {steward recover}")
@@ -121,7 +121,7 @@ func findRejected(ctx context.Context, m *host.Machine, roles []check.Result) (n
 			continue
 		}
 		rejected := false
-		_ = logs.Since(ctx, m, w, time.Now().Add(-rejectedWithin), func(line []byte) { // unread: not rejected
+		_ = doctor.LinesSince(ctx, m, w, time.Now().Add(-rejectedWithin), func(line []byte) { // unread: not rejected
 			rejected = rejected || bytes.Contains(line, []byte("Unauthorized"))
 		})
 		if rejected {

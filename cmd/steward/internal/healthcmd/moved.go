@@ -6,12 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // peerTimeout bounds a request to this machine's own peer port.
@@ -26,7 +25,7 @@ func AskOwnPeerPort(ctx context.Context, m *host.Machine, e *host.Workload,
 	if own < 0 || e.Settings["initial-advertise-peer-urls"].Value == "" {
 		return nil, ""
 	}
-	conf, err := etcdtls.Peer(m, e, configured[own])
+	conf, err := host.PeerTLS(m, e, configured[own])
 	if err != nil {
 		return nil, "" // the check of the certificates reports it
 	}

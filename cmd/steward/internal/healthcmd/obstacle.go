@@ -7,32 +7,30 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
-	"etcd-steward/cmd/internal/restore/inplace"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
-	"etcd-steward/membership/health/doctor"
-	"etcd-steward/membership/health/doctor/logs"
 	"etcd-steward/membership/pki/check"
-	"etcd-steward/membership/pki/check/collect"
+	"etcd-steward/restore/install"
 )
 
 // runtimes are the units of the container runtimes that kubelets use.
 var runtimes = []string{"containerd.service", "crio.service", "cri-docker.service"}
 
 // whyNotStarted returns the error of what should have started an etcd that is down; nil if there is none.
-func whyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *incident.Cause {
+func whyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *recovery.Cause {
 	o := findObstacle(ctx, m, e)
 	if o == nil || o.LastError == "" {
 		return nil
 	}
-	return &incident.Cause{
-		Kind: incident.OfSurroundings, Text: o.Text, Output: o.LastError, Remedy: []string{o.Next.String()},
+	return &recovery.Cause{
+		Kind: recovery.OfSurroundings, Text: o.Text, Output: o.LastError, Remedy: []string{o.Next.String()},
 	}
 }
 
@@ -46,7 +44,7 @@ func findOwnObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in 
 	if moved := findMoved(ctx, m, e); moved != nil {
 		return moved, nil
 	}
-	start := diagnosis.Settled(ctx, setup.NewControl(m), e)
+	start := diagnosis.Settled(ctx, control.New(m), e)
 	if !start.Down {
 		return nil, &start
 	}
@@ -63,7 +61,7 @@ func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *healt
 	if e.Held {
 		return nil
 	}
-	gone := inplace.FindNewAddress(m, e)
+	gone := install.FindNewAddress(m, e)
 	switch {
 	case gone != nil:
 		return &health.Obstacle{
@@ -91,7 +89,7 @@ func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *healt
 func stoppedService(ctx context.Context, m *host.Machine, what, unit string) *health.Obstacle {
 	o := &health.Obstacle{Text: what + " is not running", Next: hint.F("{systemctl enable --now %s}", unit)}
 	// A service that runs logs errors too. They are a cause only if it has failed.
-	st, err := setup.NewControl(m).Services.State(ctx, unit)
+	st, err := control.New(m).Services.State(ctx, unit)
 	if err != nil || st.Active != "inactive" {
 		o.LastError = diagnosis.LastError(ctx, m, unit)
 	}
@@ -108,13 +106,13 @@ func isKubeletClient(r check.Result) bool {
 // hasExpired reports whether the files of this machine have an expired certificate in one of some roles.
 func hasExpired(ctx context.Context, m *host.Machine, counts func(check.Result) bool) bool {
 	now := time.Now()
-	return slices.ContainsFunc(check.Judge(collect.Machine(ctx, m, collect.Options{}), now),
+	return slices.ContainsFunc(check.Judge(check.CollectMachine(ctx, m, check.CollectOptions{}), now),
 		func(r check.Result) bool { return len(r.Chain) > 0 && now.After(r.Expires) && counts(r) })
 }
 
 // StoppedRuntime returns the unit of an installed runtime; "" if any of them runs.
 func StoppedRuntime(ctx context.Context, m *host.Machine) (stopped string) {
-	services := setup.NewControl(m).Services
+	services := control.New(m).Services
 	for _, unit := range runtimes {
 		st, err := services.State(ctx, unit)
 		switch {
@@ -129,15 +127,15 @@ func StoppedRuntime(ctx context.Context, m *host.Machine) (stopped string) {
 
 // diagnoseOwn reads the log of an etcd of this machine. A log cannot show that nothing starts etcd, so that
 // is added. It then comes first, since the log is of an earlier run.
-func diagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (logs.Log, error) {
-	log, err := logs.Own(ctx, m, name, lines)
+func diagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (doctor.Log, error) {
+	log, err := doctor.ReadOwn(ctx, m, name, lines)
 	e, _ := m.Named(name)
 	if e == nil || ctx.Err() != nil {
 		return log, err
 	}
-	own := examiner.Member{Machine: m, Etcd: e, Start: diagnosis.Latest(ctx, setup.NewControl(m), e)}
+	own := examiner.Member{Machine: m, Etcd: e, Start: diagnosis.Latest(ctx, control.New(m), e)}
 	if log.Report == nil && own.Start.Down {
-		log = logs.Log{Name: e.Label(), Report: &doctor.Report{}}
+		log = doctor.Log{Name: e.Label(), Report: &doctor.Report{}}
 	}
 	if log.Report != nil {
 		log.Found = leadWithCauses(ctx, own, log.Found)

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 const stoppedPod = `kind: Pod
@@ -62,11 +62,11 @@ func TestManualObstacle(t *testing.T) {
 		}
 		m := host.Detect(root)
 		e := forge.Must(m.Etcd(""))
-		start := diagnosis.Latest(t.Context(), setup.NewControl(m), e)
+		start := diagnosis.Latest(t.Context(), control.New(m), e)
 		silence := []health.Finding{{Severity: health.Critical}}
-		f := incident.Observe(health.Input{View: &probe.View{}}, silence)
+		f := recovery.Observe(health.Input{View: &probe.View{}}, silence)
 		glance(t.Context(), examiner.Member{Machine: m, Etcd: e, Start: start}, &f)
-		outlook := incident.Foresee(f)
+		outlook := recovery.Foresee(f)
 		got := outlook.Cause
 		if outlook.Repairs != (x.want == "") || (!outlook.Repairs && !strings.Contains(got.Text, x.want)) {
 			t.Errorf("%s: got %+v, want %q", name, outlook, x.want)

@@ -11,17 +11,17 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/foreign"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/membership/health"
+	"etcd-steward/restore/planner"
 )
 
 // The names that steward gives. They are narrow, since a person will remove what matches.
@@ -66,7 +66,7 @@ func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 		if w.Parked != "" {
 			k.add(host.HeldManifest, m.Path(w.Parked))
 		}
-		for _, file := range append(setup.EditableFiles(&w), w.Path) {
+		for _, file := range append(control.EditableFiles(&w), w.Path) {
 			settings = append(settings, filepath.Dir(file))
 		}
 	}
@@ -91,7 +91,7 @@ func findSetAside(m *host.Machine, state, spool string) []host.Kept {
 	if backups, _ := fs.Glob(os.DirFS(state), "store/*/*/snapshots"); backups != nil {
 		k.add(host.OldSnapshot, filepath.Join(state, "store"))
 	}
-	for _, dir := range []string{spool, anyfile.TempDir(), filepath.Join(state, "survivors")} {
+	for _, dir := range []string{spool, foreign.TempDir(), filepath.Join(state, "survivors")} {
 		k.search(host.Leftover, dir, scratchForm)
 	}
 	return k.found

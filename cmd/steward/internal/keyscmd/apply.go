@@ -10,14 +10,13 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/keys/putback"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 type applyOptions struct {
@@ -72,16 +71,16 @@ type applyRun struct {
 	Backup string `json:"backup,omitempty"`
 	// RepairBackup was taken afterwards, since no recorder had stored the repair.
 	RepairBackup object.SnapshotID `json:"repair_backup,omitempty"`
-	*putback.Outcome
+	*keys.PutBackOutcome
 
 	session *command.Session
 	given   *applyOptions
-	job     putback.Job
-	stored  *past.Repo
+	job     keys.PutBackJob
+	stored  *keys.Repo
 	// journal is this run's, and replaces lastRun before the first write. isRepeat reports that both were
 	// asked for the same point.
-	journal  putback.LastRun
-	lastRun  *putback.LastRun
+	journal  keys.LastPutBack
+	lastRun  *keys.LastPutBack
 	isRepeat bool
 	// isNewest is set if nobody has chosen the point.
 	isNewest bool
@@ -95,7 +94,7 @@ type applyRun struct {
 func (o *applyOptions) run(ctx context.Context, s *command.Session) (err error) {
 	command.BoundMemory()
 	r := &applyRun{session: s, given: o, DryRun: true}
-	r.job = putback.Job{Overwrite: o.overwrite, Prune: o.prune}
+	r.job = keys.PutBackJob{Overwrite: o.overwrite, Prune: o.prune}
 	r.job.Range, err = o.keyRange(s.Call)
 	if err != nil {
 		return err
@@ -104,19 +103,19 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) (err error) 
 	if err != nil {
 		return err
 	}
-	sides := &past.Sides{}
+	sides := &keys.Sides{}
 	defer func() { err = errors.Join(err, sides.Close()) }()
 	at, err = r.connect(ctx, sides, at)
 	if err == nil {
 		err = r.openPoint(ctx, sides, at)
 	}
 	if err == nil {
-		r.Outcome, err = r.job.Plan(ctx)
+		r.PutBackOutcome, err = r.job.Plan(ctx)
 	}
 	if err == nil {
 		err = r.proceed(ctx)
 	}
-	_, isObject := errors.AsType[*putback.KubernetesError](err)
+	_, isObject := errors.AsType[*keys.KubernetesError](err)
 	if isObject {
 		return fail.Refused(err,
 			hint.F("only its API server should write it; to bring objects back: {steward kube apply --help}"))
@@ -126,7 +125,7 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) (err error) 
 
 // connect reaches the cluster before anything is downloaded. It returns the point of an interrupted run
 // instead of the given one.
-func (r *applyRun) connect(ctx context.Context, sides *past.Sides, at point.Point) (point.Point, error) {
+func (r *applyRun) connect(ctx context.Context, sides *keys.Sides, at point.Point) (point.Point, error) {
 	s := r.session
 	etcd, err := s.Access()
 	if err != nil {
@@ -136,11 +135,11 @@ func (r *applyRun) connect(ctx context.Context, sides *past.Sides, at point.Poin
 	if err != nil {
 		return at, err
 	}
-	first, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+	first, cancel := context.WithTimeout(ctx, keys.LiveTimeout)
 	defer cancel()
 	cluster, now, err := r.job.Now(first)
 	if err != nil {
-		return at, past.Unreachable(etcd, err)
+		return at, keys.ExplainUnreachable(etcd, err)
 	}
 	r.cluster, r.endpoints = object.ClusterID(cluster), etcd.Endpoints
 	at, err = r.openJournal(at, now)
@@ -219,7 +218,7 @@ func (r *applyRun) storeRepair(ctx context.Context) (err error) {
 		return nil
 	}
 	repair := command.Repair{Again: r.repeatCommand(), Now: func(ctx context.Context) (uint64, int64, error) {
-		ctx, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+		ctx, cancel := context.WithTimeout(ctx, keys.LiveTimeout)
 		defer cancel()
 		return r.job.Now(ctx)
 	}}
@@ -244,7 +243,7 @@ func (r *applyRun) execute(ctx context.Context) error {
 		return err
 	}
 	r.DryRun = false
-	r.Outcome, err = r.job.Run(ctx, r.journal.Advance)
+	r.PutBackOutcome, err = r.job.Run(ctx, r.journal.Advance)
 	if err == nil {
 		return r.finish(ctx)
 	}

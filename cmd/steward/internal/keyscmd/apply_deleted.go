@@ -9,11 +9,11 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 var keySeed = maphash.MakeSeed()
@@ -46,7 +46,7 @@ func (r *applyRun) selectDeleted(ctx context.Context) (func([]byte) bool, error)
 		}
 		sum := sumOf(change.KeyValue.Key)
 		switch {
-		case change.Revision < first.Revision, past.IsOfSteward(change.KeyValue.Key):
+		case change.Revision < first.Revision, keys.IsOfSteward(change.KeyValue.Key):
 		case !change.Deleted:
 			written[sum] = change.Revision
 		case written[sum] != 0 && written[sum] < change.Revision:
@@ -88,9 +88,9 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 // countDeleted counts the selected keys that were deleted recently and are still missing, apart from those
 // that are known to have had a lease. last is the revision of the last of those deletions.
 func (r *applyRun) countDeleted(ctx context.Context) (count int, last object.Revision, _ error) {
-	since := past.About(time.Now().Add(-deletedWithin))
+	since := keys.ApproximateStart(time.Now().Add(-deletedWithin))
 	until := r.onTimeline(int64(r.Point.Revision))
-	period, err := r.stored.LocatePeriod(ctx, past.Window{Since: since, Until: until, Gaps: true})
+	period, err := r.stored.LocatePeriod(ctx, keys.Window{Since: since, Until: until, Gaps: true})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -101,7 +101,7 @@ func (r *applyRun) countDeleted(ctx context.Context) (count int, last object.Rev
 			return 0, 0, err
 		}
 		sum := sumOf(change.KeyValue.Key)
-		if change.Deleted && !leased[sum] && !past.IsOfSteward(change.KeyValue.Key) {
+		if change.Deleted && !leased[sum] && !keys.IsOfSteward(change.KeyValue.Key) {
 			missing[sum] = change.Revision
 		} else {
 			delete(missing, sum)

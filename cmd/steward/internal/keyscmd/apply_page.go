@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/keys/putback"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 // shownKeys bounds each list on the screen.
@@ -22,7 +21,7 @@ const shownKeys = 20
 // A keyList is a list on the screen.
 type keyList struct {
 	title string
-	keys  putback.Keys
+	keys  keys.KeyList
 }
 
 func (r *applyRun) lists() []keyList {
@@ -130,10 +129,10 @@ func (r *applyRun) nothingStored() error {
 func (r *applyRun) noteTarget() {
 	s := r.session
 	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
-	switch warning := past.OtherClusterWarning(r.Point, r.cluster); {
+	switch warning := keys.OtherClusterWarning(r.Point, r.cluster); {
 	case warning != "":
 		s.Warn("%s", warning)
-	case r.isNewest && !archived.Holds(r.Point.Timeline) && r.Compared > int64(r.Point.Revision):
+	case r.isNewest && !object.IsArchive(r.Point.Timeline) && r.Compared > int64(r.Point.Revision):
 		s.Warn("the store lacks the cluster's last %s, so the keys may have had later values; %s",
 			term.Counted(int(r.Compared-int64(r.Point.Revision)), "revision", "revisions"), waitForLog)
 	}

@@ -9,14 +9,13 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/keys/putback"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 func (o *applyOptions) restorePoint(c *command.Call) (point.Point, error) {
@@ -46,7 +45,7 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	selection := fmt.Sprintf("%q %q %q", r.job.Range.Key, r.job.Range.End,
 		s.Repeat(&o.deletedAt, &o.deletedUntil, &o.file.Name, &s.Flags.Store))
 	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
-	last, err := putback.OpenLastRun(journalDir(s), uint64(r.cluster), selection)
+	last, err := keys.OpenLastPutBack(journalDir(s), uint64(r.cluster), selection)
 	if err != nil {
 		return at, fail.Hint(err, "to begin anew, remove it")
 	}
@@ -77,7 +76,7 @@ func journalDir(s *command.Session) string {
 	return filepath.Join(s.StateDir(), name)
 }
 
-func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Point) (err error) {
+func (r *applyRun) openPoint(ctx context.Context, sides *keys.Sides, at point.Point) (err error) {
 	s, o := r.session, r.given
 	q := &source.Request{Use: source.Reading, Point: at, PutsBack: true}
 	sides.Repo, err = o.file.OpenRepo(ctx, s, &o.standby, q)

@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
-	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/backup/query"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 type diffOptions struct {
@@ -61,17 +61,17 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &past.Sides{}
+	d := &keys.Sides{}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if err := o.openSides(ctx, s, d); err != nil {
 		return err
 	}
-	same := keys.SameValue
+	same := query.SameValue
 	if o.exact {
-		same = keys.Identical
+		same = query.Identical
 	}
 	out := command.NewStream(s.Call, d, "differences", o.differenceText, o.differenceJSON)
-	for diff, err := range keys.Diff(d.Before(ctx, selected), d.After(ctx, selected), same) {
+	for diff, err := range query.Diff(d.Before(ctx, selected), d.After(ctx, selected), same) {
 		if err == nil {
 			err = out.Add(&diff)
 		}
@@ -92,7 +92,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 }
 
 // openSides finds both restore points before anything is downloaded.
-func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past.Sides) error {
+func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys.Sides) error {
 	from, to, err := o.span.Points(s.Call)
 	switch none := (point.Point{Without: to.Without}); {
 	case err != nil:
@@ -145,7 +145,7 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	return d.OpenViews(ctx, a, b)
 }
 
-func (o *diffOptions) differenceText(d *keys.Difference) string {
+func (o *diffOptions) differenceText(d *query.Difference) string {
 	sign, what := "~", ""
 	switch {
 	case d.Before == nil:
@@ -168,7 +168,7 @@ func (o *diffOptions) differenceText(d *keys.Difference) string {
 	return text
 }
 
-func (o *diffOptions) differenceJSON(d *keys.Difference) any {
+func (o *diffOptions) differenceJSON(d *query.Difference) any {
 	change := "changed"
 	switch {
 	case d.Before == nil:

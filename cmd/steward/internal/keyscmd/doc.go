@@ -1,2 +1,3 @@
-// Package keyscmd has the commands that read keys at a restore point.
+// Package keyscmd has `steward keys`: the commands that read and compare keys at restore points, and put them
+// back. Begin at [Command].
 package keyscmd

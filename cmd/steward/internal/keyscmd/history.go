@@ -9,15 +9,14 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 type historyOptions struct {
@@ -74,7 +73,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	w := past.Window{Since: first, Until: last, Gaps: true}
+	w := keys.Window{Since: first, Until: last, Gaps: true}
 	span, err := o.locate(ctx, s.Call, r, w)
 	if err != nil {
 		return err
@@ -108,7 +107,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // locate lets --since reach further back than the history does, and says where that begins.
-func (o *historyOptions) locate(ctx context.Context, c *command.Call, r *past.Repo, w past.Window,
+func (o *historyOptions) locate(ctx context.Context, c *command.Call, r *keys.Repo, w keys.Window,
 ) (*point.Span, error) {
 	if o.since == "" {
 		return r.LocateSpan(ctx, w.Since, w.Until)
@@ -124,10 +123,10 @@ func (o *historyOptions) locate(ctx context.Context, c *command.Call, r *past.Re
 }
 
 // printChanges prints all changes, or the last ones, and counts all.
-func (o *historyOptions) printChanges(c *command.Call, s *point.Span, changes iter.Seq2[keys.Change, error],
+func (o *historyOptions) printChanges(c *command.Call, s *point.Span, changes iter.Seq2[query.Change, error],
 ) (n int, err error) {
 	out, limit := o.changeStream(c, s), o.limit
-	var kept []keys.Change // a ring, if there is a limit
+	var kept []query.Change // a ring, if there is a limit
 	for ch, err := range changes {
 		if err != nil {
 			return n, err
@@ -167,10 +166,10 @@ type changeJSON struct {
 	KV        *keyJSON        `json:"kv"`
 }
 
-func (o *historyOptions) changeStream(c *command.Call, s *point.Span) *command.Stream[keys.Change] {
+func (o *historyOptions) changeStream(c *command.Call, s *point.Span) *command.Stream[query.Change] {
 	width := max(len("revision"), len(fmt.Sprint(s.Last)))
 	title := fmt.Sprintf("%*s  %-24s  %-6s  %s\n", width, "REVISION", "SEEN", "CHANGE", "KEY, VALUE")
-	text := func(ch keys.Change) string {
+	text := func(ch query.Change) string {
 		before := title
 		title = ""
 		what, value := "put", ""
@@ -179,10 +178,10 @@ func (o *historyOptions) changeStream(c *command.Call, s *point.Span) *command.S
 		} else if !o.keysOnly {
 			value = "  " + o.Shorten(ch.KeyValue.Value)
 		}
-		return before + fmt.Sprintf("%*d  %-24s  %-6s  %s%s\n", width, ch.Revision, screen.ChangeTime(ch.Time),
+		return before + fmt.Sprintf("%*d  %-24s  %-6s  %s%s\n", width, ch.Revision, command.ChangeTime(ch.Time),
 			what, o.Escape(ch.KeyValue.Key, false), value)
 	}
-	return command.NewStream(c, s, "changes", text, func(ch keys.Change) any {
+	return command.NewStream(c, s, "changes", text, func(ch query.Change) any {
 		out := changeJSON{
 			Revision: ch.Revision, Sub: ch.Sub, Type: "PUT", SeenAfter: ch.Time.After,
 			SeenBy: ch.Time.By, KV: o.keyJSON(&ch.KeyValue),

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"time"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -76,7 +76,7 @@ type recentPuts struct {
 	forgotten object.Revision
 }
 
-func (p *recentPuts) add(put keys.Change) {
+func (p *recentPuts) add(put query.Change) {
 	if len(p.bySum) == putsKept {
 		*p = recentPuts{forgotten: put.Revision}
 	}

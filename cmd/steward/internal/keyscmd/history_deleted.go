@@ -9,13 +9,12 @@ import (
 	"unicode/utf8"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 )
 
@@ -39,7 +38,7 @@ type deletion struct {
 }
 
 // deletions groups changes by their revisions. It only counts the deletions of steward's own keys.
-func deletions(changes iter.Seq2[keys.Change, error], own *int) iter.Seq2[*deletion, error] {
+func deletions(changes iter.Seq2[query.Change, error], own *int) iter.Seq2[*deletion, error] {
 	return func(yield func(*deletion, error) bool) {
 		var d *deletion
 		var puts recentPuts
@@ -48,7 +47,7 @@ func deletions(changes iter.Seq2[keys.Change, error], own *int) iter.Seq2[*delet
 				yield(nil, err)
 				return
 			}
-			if c.Deleted && past.IsOfSteward(c.KeyValue.Key) {
+			if c.Deleted && keys.IsOfSteward(c.KeyValue.Key) {
 				*own++
 				continue
 			}
@@ -61,7 +60,7 @@ func deletions(changes iter.Seq2[keys.Change, error], own *int) iter.Seq2[*delet
 			if c.Deleted && d == nil {
 				d = &deletion{
 					Revision: c.Revision, SeenAfter: c.Time.After, SeenBy: c.Time.By,
-					seen: screen.ChangeTime(c.Time),
+					seen: command.ChangeTime(c.Time),
 				}
 			}
 			if c.Deleted {
@@ -136,7 +135,7 @@ func (o *historyOptions) undo(c *command.Call, s *point.Span, d *deletion, more 
 }
 
 // printDeletions prints all deletions, or the last ones, and counts all.
-func (o *historyOptions) printDeletions(c *command.Call, s *point.Span, changes iter.Seq2[keys.Change, error],
+func (o *historyOptions) printDeletions(c *command.Call, s *point.Span, changes iter.Seq2[query.Change, error],
 ) (n int, _ error) {
 	width := max(len("revision"), len(fmt.Sprint(s.Last)))
 	title := fmt.Sprintf("%*s  %-24s  %s\n", width, "REVISION", "SEEN", "DELETED")

@@ -3,11 +3,10 @@ package keyscmd
 import (
 	"fmt"
 
-	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
 )
 
@@ -26,7 +25,7 @@ const rangeArgs = "[KEY] [RANGE_END]"
 
 // rangeOptions are etcdctl's options for which keys are meant and how they are printed.
 type rangeOptions struct {
-	screen.KeyFormat
+	command.KeyFormat
 	prefix, fromKey, keysOnly bool
 	limit                     int // 0: print all
 }
@@ -51,7 +50,7 @@ func (o *rangeOptions) limitFlag(usage string) *command.Flag {
 }
 
 // keyRange checks the options, and returns the keys that they select with the arguments.
-func (o *rangeOptions) keyRange(c *command.Call) (r keys.Range, err error) {
+func (o *rangeOptions) keyRange(c *command.Call) (r query.Range, err error) {
 	key, end, hasEnd := c.Arg(0), c.Arg(1), len(c.Arguments) == 2
 	switch {
 	case c.Given(&o.limit) && o.limit < 1:
@@ -61,24 +60,24 @@ func (o *rangeOptions) keyRange(c *command.Call) (r keys.Range, err error) {
 	case hasEnd && (o.prefix || o.fromKey):
 		return r, c.Usage("RANGE_END cannot be combined with --prefix or --from-key")
 	case o.prefix:
-		return keys.Prefix(key), nil
+		return query.Prefix(key), nil
 	case o.fromKey:
-		return keys.Range{Key: []byte(key), End: []byte{0}}, nil
+		return query.Range{Key: []byte(key), End: []byte{0}}, nil
 	case key == "":
 		return r, c.Usage("missing argument: KEY, or --prefix for all keys")
 	case hasEnd && end == "":
 		return r, c.Usage("RANGE_END is empty: use --from-key for an open range")
 	case hasEnd:
-		return keys.Range{Key: []byte(key), End: []byte(end)}, nil
+		return query.Range{Key: []byte(key), End: []byte(end)}, nil
 	}
-	return keys.Range{Key: []byte(key)}, nil
+	return query.Range{Key: []byte(key)}, nil
 }
 
 // notFound returns the result that no key matches. hasEarlier reports that the plain history reaches further.
 func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, hasEarlier bool, format string,
 	a ...any,
 ) error {
-	key, end := screen.Visible([]byte(c.Arg(0)), false), screen.Visible([]byte(c.Arg(1)), false)
+	key, end := command.EscapeBytes([]byte(c.Arg(0)), false), command.EscapeBytes([]byte(c.Arg(1)), false)
 	what := "key " + key
 	switch {
 	case key == "":

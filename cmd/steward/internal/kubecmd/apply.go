@@ -10,17 +10,17 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
-	"etcd-steward/restore/kube/deleted"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/history"
 )
 
 type applyOptions struct {
@@ -97,8 +97,8 @@ type applyRun struct {
 	// Next executes the plan of a dry run.
 	Next string `json:"next,omitempty"`
 	// Converged is absent unless it was checked.
-	Converged *bool             `json:"converged,omitempty"`
-	Findings  []finding.Finding `json:"findings,omitempty"`
+	Converged *bool              `json:"converged,omitempty"`
+	Findings  []converge.Finding `json:"findings,omitempty"`
 	// NotUndone has a command for each deletion of selected objects that the run leaves as it is.
 	NotUndone []string `json:"not_undone,omitempty"`
 	// StillDeleted are selected objects that went in the same burst, and that the restore point lacks.
@@ -118,13 +118,13 @@ type applyRun struct {
 	// remaining is NotUndone for hints, and together has commands for several of those deletions.
 	remaining, together []hint.Text
 	// others are deletions near the restore point that are not part of the run.
-	others []*deleted.Deletion
+	others []*history.Deletion
 	// rescued is set once a volume was retained, or a deletion cancelled.
 	rescued, triedCancel bool
 }
 
 func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
-	heaplimit.Set(2 * command.StreamMemory)
+	platform.SetHeapLimit(2 * command.StreamMemory)
 	queries, types, err := o.selection.parseSeveral(s.Call)
 	if err != nil {
 		return err
@@ -306,7 +306,7 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 	n += len(r.WithOutcome(apply.Awaited, apply.Missing))
 	waits, last := r.given.wait != 0 && n > 0, ""
 	if waits {
-		r.Findings, err = r.Wait(ctx, r.given.wait, func(open []finding.Finding) {
+		r.Findings, err = r.Wait(ctx, r.given.wait, func(open []converge.Finding) {
 			line := fmt.Sprintf("waiting for %d of %d: %s: %s", len(open), n, open[0].Object, open[0].Message)
 			if line != last {
 				last = line

@@ -10,13 +10,13 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply"
-	"etcd-steward/restore/kube/deleted"
+	"etcd-steward/restore/kube/history"
 )
 
 const (
@@ -27,19 +27,19 @@ const (
 )
 
 // burstCommand undoes the selected deletions of a burst, from one of them to its end.
-func burstCommand(first *deleted.Deletion, selecting []string) hint.Text {
+func burstCommand(first *history.Deletion, selecting []string) hint.Text {
 	return hint.F("{steward kube apply %s --deleted-until %d %s}", selecting, first.Burst.Last, pointBefore(first))
 }
 
 // selectDeleted makes the plan select what was deleted between its restore point and --deleted-until.
-func (r *applyRun) selectDeleted(ctx context.Context, stored *past.Repo, of deleted.Selection,
+func (r *applyRun) selectDeleted(ctx context.Context, stored *keys.Repo, of history.Selection,
 	o *apply.Options,
 ) error {
 	until := object.Revision(r.given.deletedUntil)
 	if until <= r.Point.Revision {
 		return r.call.Usage("--deleted-until %d is not after the restore point, revision %d", until, r.Point.Revision)
 	}
-	w := past.Window{Since: point.Point{Revision: r.Point.Revision + 1}, Until: r.onTimeline(until)}
+	w := keys.Window{Since: point.Point{Revision: r.Point.Revision + 1}, Until: r.onTimeline(until)}
 	w.Compare = true
 	found, err := stored.FindDeletions(ctx, w, of)
 	if err != nil {
@@ -82,10 +82,10 @@ func (r *applyRun) onTimeline(revision object.Revision) point.Point {
 
 // findNearby looks at the deletions around the one that the run undoes. Those of the same burst that have
 // removed a part of the selected namespace, release or burst remain to be undone. Others get a note.
-func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.Time, of deleted.Selection) {
-	w := past.Window{Until: r.onTimeline(object.Revision(r.given.deletedUntil)), Compare: true}
+func (r *applyRun) findNearby(ctx context.Context, stored *keys.Repo, asOf time.Time, of history.Selection) {
+	w := keys.Window{Until: r.onTimeline(object.Revision(r.given.deletedUntil)), Compare: true}
 	if !asOf.IsZero() {
-		w.Since = past.About(asOf.Add(-nearby))
+		w.Since = keys.ApproximateStart(asOf.Add(-nearby))
 		later := w.Until
 		later.Time = asOf.Add(nearby)
 		_, beyond := stored.Locate(ctx, later)
@@ -103,8 +103,8 @@ func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.
 		planned[it.Object] = true
 	}
 	isLeft := func(ref kube.Ref) bool { return !planned[ref] && r.Lacks(ctx, ref) }
-	var left, others, beside []*deleted.Deletion
-	bursts := map[*deleted.Burst]bool{}
+	var left, others, beside []*history.Deletion
+	bursts := map[*history.Burst]bool{}
 	for _, d := range found.Deletions {
 		if !r.undoesPartOf(d.Burst) {
 			others = append(others, d)
@@ -122,15 +122,15 @@ func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.
 		}
 	}
 	r.offerRest(left, of)
-	others = slices.DeleteFunc(append(others, beside...), func(d *deleted.Deletion) bool {
+	others = slices.DeleteFunc(append(others, beside...), func(d *history.Deletion) bool {
 		return d.Routine || planned[firstLoss(d)] || slices.Contains(left, d)
 	})
 	r.others = slices.DeleteFunc(others[:min(len(others), maxNearby)],
-		func(d *deleted.Deletion) bool { return !isLeft(firstLoss(d)) })
+		func(d *history.Deletion) bool { return !isLeft(firstLoss(d)) })
 }
 
 // firstLoss returns the object that a deletion began with.
-func firstLoss(d *deleted.Deletion) kube.Ref {
+func firstLoss(d *history.Deletion) kube.Ref {
 	if d.Upgrade != nil {
 		return d.Upgrade.Dropped[0]
 	}
@@ -138,14 +138,14 @@ func firstLoss(d *deleted.Deletion) kube.Ref {
 }
 
 // undoesPartOf reports whether a burst, which may be nil, has a deletion that this run is meant to undo.
-func (r *applyRun) undoesPartOf(b *deleted.Burst) bool {
+func (r *applyRun) undoesPartOf(b *history.Burst) bool {
 	last := max(r.Point.Revision+1, object.Revision(r.given.deletedUntil))
 	return b != nil && b.Last > r.Point.Revision && b.Deletions[0].Before < last
 }
 
 // answersFor reports whether the user has asked for all that a deletion of the same burst has removed from
 // the selection. What a namespace or release got after the restore point was not lost by its deletion.
-func (r *applyRun) answersFor(d *deleted.Deletion, of deleted.Selection) bool {
+func (r *applyRun) answersFor(d *history.Deletion, of history.Selection) bool {
 	if r.given.deletedUntil > 0 {
 		return !precedesEdit(d)
 	}
@@ -154,8 +154,8 @@ func (r *applyRun) answersFor(d *deleted.Deletion, of deleted.Selection) bool {
 
 // offerRest finds the commands for deletions, which begin with the newest. One earlier restore point has what
 // was deleted before this run's. An object that was also created during the burst needs its own.
-func (r *applyRun) offerRest(left []*deleted.Deletion, of deleted.Selection) {
-	var earliest *deleted.Deletion
+func (r *applyRun) offerRest(left []*history.Deletion, of history.Selection) {
+	var earliest *history.Deletion
 	for _, d := range left {
 		if d.Before < r.Point.Revision && !precedesEdit(d) {
 			earliest = d
@@ -189,7 +189,7 @@ func (r *applyRun) noteOthers() {
 	}
 	if len(r.others) > namedNearby {
 		first := slices.MinFunc(r.others,
-			func(a, b *deleted.Deletion) int { return cmp.Compare(a.Before, b.Before) })
+			func(a, b *history.Deletion) int { return cmp.Compare(a.Before, b.Before) })
 		r.call.Note("  and more: %s", hint.F("{steward kube history --deleted --from-revision %d %s}",
 			first.Before+1, r.sourceFlags()))
 	}

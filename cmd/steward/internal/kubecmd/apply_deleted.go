@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/deleted"
+	"etcd-steward/restore/kube/history"
 )
 
 // A deletion is searched for in the last hours, and only then in the last days.
@@ -28,9 +28,9 @@ const (
 
 // openPoint opens the restore point. If none was named and the newest lacks the selection, that is the last
 // one before its deletion. The caller must close the result.
-func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Point, queries []kube.Query,
+func (r *applyRun) openPoint(ctx context.Context, stored *keys.Repo, at point.Point, queries []kube.Query,
 	types []string,
-) (_ *past.Objects, err error) {
+) (_ *keys.Objects, err error) {
 	c := r.call
 	l, err := stored.Locate(ctx, at)
 	if err != nil {
@@ -74,7 +74,7 @@ func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Po
 	return stored.OpenObjects(ctx, l)
 }
 
-func nameDeletion(d *deleted.Deletion) string {
+func nameDeletion(d *history.Deletion) string {
 	name := subjectOf(d)
 	if d.Upgrade == nil {
 		name = "deletion of " + name
@@ -88,25 +88,25 @@ func nameDeletion(d *deleted.Deletion) string {
 // A deletionSearch finds the deletion that a run without a restore point undoes.
 type deletionSearch struct {
 	*applyRun
-	stored *past.Repo
+	stored *keys.Repo
 	until  point.Point
-	newest *past.Objects
+	newest *keys.Objects
 
-	missing []deleted.Selection
+	missing []history.Selection
 	// created is the revision since which all other selections exist.
 	created int64
 }
 
 // findCause returns nil if the newest restore point applies.
 func (s *deletionSearch) findCause(ctx context.Context, queries []kube.Query, types []string,
-) (*deleted.Deletion, error) {
+) (*history.Deletion, error) {
 	for i, q := range queries {
-		of := deleted.Selection{Query: q, Types: types[i]}
+		of := history.Selection{Query: q, Types: types[i]}
 		switch {
 		case s.given.release != "":
-			of = deleted.Selection{Release: s.given.selectedRelease()}
+			of = history.Selection{Release: s.given.selectedRelease()}
 		case of.Types == "" && q.Selector.Empty():
-			of = deleted.Selection{Query: kube.Query{Name: q.Namespace}, Types: "namespaces"}
+			of = history.Selection{Query: kube.Query{Name: q.Namespace}, Types: "namespaces"}
 		}
 		if err := s.checkPresence(ctx, of); err != nil {
 			return nil, err
@@ -135,11 +135,11 @@ func (s *deletionSearch) findCause(ctx context.Context, queries []kube.Query, ty
 	return nil, nil
 }
 
-func isUnmatched(m deleted.Match) bool { return m.Cause == nil || m.Cause.Before == 0 }
+func isUnmatched(m history.Match) bool { return m.Cause == nil || m.Cause.Before == 0 }
 
 // checkPresence notes whether a selection is missing. A namespace or CRD that is being
 // deleted has already lost objects, and a claim is about to lose its volume.
-func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection) (err error) {
+func (s *deletionSearch) checkPresence(ctx context.Context, of history.Selection) (err error) {
 	q := of.Query
 	if of.Release != (kube.Release{}) {
 		release, err := apply.FindRelease(ctx, s.newest.Reader, of.Release)
@@ -159,7 +159,7 @@ func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection
 		}
 		meta, err := o.Meta()
 		emptied := err == nil && meta.DeletionTimestamp != nil &&
-			(deleted.IsContainer(o.Ref) || converge.DeletionWarning(o) != "")
+			(history.IsContainer(o.Ref) || converge.DeletionWarning(o) != "")
 		if !emptied || s.given.plan.Partial {
 			s.created = max(s.created, o.Created)
 			return nil
@@ -169,10 +169,10 @@ func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection
 	return nil
 }
 
-func (s *deletionSearch) searchBack(ctx context.Context) (*past.Deletions, error) {
-	w, isFile := past.Window{Until: s.until}, s.given.objects.File.Name != ""
+func (s *deletionSearch) searchBack(ctx context.Context) (*keys.Deletions, error) {
+	w, isFile := keys.Window{Until: s.until}, s.given.objects.File.Name != ""
 	if !isFile {
-		w.Since = past.About(time.Now().Add(-recentHours * time.Hour))
+		w.Since = keys.ApproximateStart(time.Now().Add(-recentHours * time.Hour))
 	}
 	found, err := s.stored.FindDeletions(ctx, w, s.missing...)
 	if err != nil || isFile || found.Short != "" ||
@@ -180,13 +180,13 @@ func (s *deletionSearch) searchBack(ctx context.Context) (*past.Deletions, error
 		return found, err
 	}
 	s.call.Note("searching the last %d days for a deletion", searchDays)
-	w.Since = past.About(time.Now().AddDate(0, 0, -searchDays))
+	w.Since = keys.ApproximateStart(time.Now().AddDate(0, 0, -searchDays))
 	return s.stored.FindDeletions(ctx, w, s.missing...)
 }
 
 // soleCause is for a selection without names. Of several deletions, some may have been intended.
-func (s *deletionSearch) soleCause(all []*deleted.Deletion) (*deleted.Deletion, error) {
-	all = slices.DeleteFunc(all, func(d *deleted.Deletion) bool { return d.Routine || d.Before == 0 })
+func (s *deletionSearch) soleCause(all []*history.Deletion) (*history.Deletion, error) {
+	all = slices.DeleteFunc(all, func(d *history.Deletion) bool { return d.Routine || d.Before == 0 })
 	if len(all) < 2 {
 		return cmp.Or(all...), nil
 	}
@@ -200,10 +200,10 @@ func (s *deletionSearch) soleCause(all []*deleted.Deletion) (*deleted.Deletion, 
 }
 
 // commonCause returns the first deletion, if the point before it has the last state of every named object.
-func (s *deletionSearch) commonCause(all []deleted.Match) (*deleted.Deletion, error) {
+func (s *deletionSearch) commonCause(all []history.Match) (*history.Deletion, error) {
 	first := slices.MinFunc(all,
-		func(a, b deleted.Match) int { return cmp.Compare(a.Cause.Before, b.Cause.Before) }).Cause
-	if s.created <= int64(first.Before) && !slices.ContainsFunc(all, func(m deleted.Match) bool {
+		func(a, b history.Match) int { return cmp.Compare(a.Cause.Before, b.Cause.Before) }).Cause
+	if s.created <= int64(first.Before) && !slices.ContainsFunc(all, func(m history.Match) bool {
 		return m.Cause != first && (m.Cause.Timeline != first.Timeline || m.Written > int64(first.Before))
 	}) {
 		return first, nil
@@ -219,15 +219,15 @@ func (s *deletionSearch) commonCause(all []deleted.Match) (*deleted.Deletion, er
 }
 
 // adviseBefore returns this run's command for the point before a deletion that is under way at its own.
-func (r *applyRun) adviseBefore(ctx context.Context, stored *past.Repo, ref kube.Ref) hint.Text {
+func (r *applyRun) adviseBefore(ctx context.Context, stored *keys.Repo, ref kube.Ref) hint.Text {
 	c, at := r.call, &r.given.point
-	w := past.Window{Until: point.Point{
+	w := keys.Window{Until: point.Point{
 		Timeline: r.Point.Timeline, Revision: r.Point.Revision, Without: strings.Join(at.Without, ","),
 	}}
 	if r.Point.File.Name == "" {
 		w.Since.Revision = r.Point.Revision
 	}
-	of := deleted.Selection{Query: kube.Query{Name: ref.Name}, Types: ref.Type()}
+	of := history.Selection{Query: kube.Query{Name: ref.Name}, Types: ref.Type()}
 	found, err := stored.FindDeletions(ctx, w, of)
 	if err != nil || isUnmatched(found.Matches[0]) {
 		return c.Complete(hint.F("choose a revision before the deletion: %s", r.historyOf(ref)))
@@ -248,7 +248,7 @@ func (r *applyRun) targetFlags() []string {
 }
 
 // undoOf returns the command line that undoes a deletion in this run's cluster.
-func (r *applyRun) undoOf(d *deleted.Deletion) hint.Text {
+func (r *applyRun) undoOf(d *history.Deletion) hint.Text {
 	helmFlags := r.call.Repeat(&r.given.api.Kubeconfig)
 	if name := r.given.api.Context; name != "" {
 		helmFlags = append(helmFlags, "--kube-context", name)

@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
 	"etcd-steward/restore/kube/converge"
-	"etcd-steward/restore/kube/deleted"
+	"etcd-steward/restore/kube/history"
 )
 
 func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []kube.Query, types []string,
@@ -95,8 +95,8 @@ func (r *applyRun) planOptions(s *command.Session) (o apply.Options, err error) 
 }
 
 // selectObjects says in the options which objects come back, and how: openPoint may have chosen an undo.
-func (r *applyRun) selectObjects(ctx context.Context, stored *past.Repo, queries []kube.Query,
-	first deleted.Selection, o *apply.Options,
+func (r *applyRun) selectObjects(ctx context.Context, stored *keys.Repo, queries []kube.Query,
+	first history.Selection, o *apply.Options,
 ) error {
 	o.OnlyMissing, o.Undo, o.Force = r.given.plan.OnlyMissing, r.given.plan.Undo, r.given.plan.Force
 	switch {
@@ -111,18 +111,18 @@ func (r *applyRun) selectObjects(ctx context.Context, stored *past.Repo, queries
 }
 
 // selections returns the queries, whose types are not resolved yet, as selections of deletions.
-func (r *applyRun) selections(queries []kube.Query, types []string) (all []deleted.Selection) {
+func (r *applyRun) selections(queries []kube.Query, types []string) (all []history.Selection) {
 	for i, q := range queries {
-		all = append(all, deleted.Selection{Query: q, Types: types[i], Release: r.given.selectedRelease()})
+		all = append(all, history.Selection{Query: q, Types: types[i], Release: r.given.selectedRelease()})
 	}
 	return all
 }
 
 // widened lets a namespace that is selected by name stand for its contents, as it does in the plan.
-func (r *applyRun) widened(of deleted.Selection) deleted.Selection {
+func (r *applyRun) widened(of history.Selection) history.Selection {
 	q := r.Query
 	if len(r.More) == 0 && q.Name != "" && len(q.Types) == 1 && q.Types[0].Ref("", "").Is("", "namespaces") {
-		return deleted.Selection{Query: kube.Query{Namespace: q.Name}}
+		return history.Selection{Query: kube.Query{Namespace: q.Name}}
 	}
 	return of
 }

@@ -6,23 +6,23 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply"
-	"etcd-steward/restore/kube/deleted"
+	"etcd-steward/restore/kube/history"
 )
 
 // findRemaining finds the recent deletions of selected objects that the newest restore point cannot undo.
-func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at point.Point,
-	of []deleted.Selection,
+func (r *applyRun) findRemaining(ctx context.Context, stored *keys.Repo, at point.Point,
+	of []history.Selection,
 ) {
-	w := past.Window{Until: at, Compare: !r.call.Given(&r.given.plan.OnlyMissing)}
+	w := keys.Window{Until: at, Compare: !r.call.Given(&r.given.plan.OnlyMissing)}
 	if r.given.objects.File.Name == "" {
-		w.Since = past.About(time.Now().Add(-deletedWithin))
+		w.Since = keys.ApproximateStart(time.Now().Add(-deletedWithin))
 	}
 	found, err := stored.FindDeletions(ctx, w, of...)
 	if err != nil { // the plan does not depend on older history
@@ -33,7 +33,7 @@ func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at poin
 	for _, it := range r.With(apply.Created) {
 		written[it.Object] = true
 	}
-	var left []*deleted.Deletion
+	var left []*history.Deletion
 	for _, d := range found.Deletions {
 		replaced := slices.ContainsFunc(d.Replaced, func(ref kube.Ref) bool { return !written[ref] })
 		lacks := func(ref kube.Ref) bool { return r.Lacks(ctx, ref) }
@@ -46,7 +46,7 @@ func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at poin
 }
 
 // burstCommands returns a command for each burst that has several of the deletions.
-func (r *applyRun) burstCommands(all []*deleted.Deletion) (lines []hint.Text) {
+func (r *applyRun) burstCommands(all []*history.Deletion) (lines []hint.Text) {
 	if r.given.plan.Into != "" || r.given.release != "" || len(r.call.Arguments) > 1 {
 		return nil
 	}

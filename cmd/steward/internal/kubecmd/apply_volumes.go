@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/keys/putback"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
@@ -91,7 +90,7 @@ func (r *applyRun) retainVolumes(ctx context.Context, s *command.Session, env co
 // cancelDeletions takes one safety backup for all deletions that pass their proof.
 func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Session, all []*apply.Deletion,
 ) (failed error) {
-	var sides past.Sides
+	var sides keys.Sides
 	defer func() { _ = sides.Close() }() // every write was read back
 	etcd, err := r.connectEtcd(ctx, s, &sides)
 	if err != nil {
@@ -128,23 +127,23 @@ func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
 		return nil
 	}
 	now := func(ctx context.Context) (cluster uint64, revision int64, _ error) {
-		var sides past.Sides
+		var sides keys.Sides
 		defer func() { _ = sides.Close() }() // it only reads
 		etcd, err := r.connectEtcd(ctx, s, &sides)
 		if err != nil {
 			return 0, 0, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+		ctx, cancel := context.WithTimeout(ctx, keys.LiveTimeout)
 		defer cancel()
-		return (&putback.Job{KV: etcd.KV}).Now(ctx)
+		return (&keys.PutBackJob{KV: etcd.KV}).Now(ctx)
 	}
 	id, err := s.StoreRepair(ctx, command.Repair{Now: now, Again: r.commandLine(), DryRun: isPreview})
 	r.RepairBackup = string(id)
 	return err
 }
 
-func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *past.Sides,
-) (*putback.Editor, error) {
+func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *keys.Sides,
+) (*keys.Editor, error) {
 	r.given.needsEtcd = true
 	if err := s.Reconfigure(); err != nil {
 		return nil, err
@@ -157,12 +156,12 @@ func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *p
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, past.LiveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, keys.LiveTimeout)
 	defer cancel()
 	if _, err := kv.Get(ctx, "\x00"); err != nil {
-		return nil, past.Unreachable(access, err)
+		return nil, keys.ExplainUnreachable(access, err)
 	}
-	return &putback.Editor{KV: kv}, nil
+	return &keys.Editor{KV: kv}, nil
 }
 
 // warnOfUnretained is for a run that has failed before its plan, and so before the rescue of any volume.

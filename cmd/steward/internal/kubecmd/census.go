@@ -8,7 +8,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
-	"etcd-steward/restore/kube/inspect"
+	"etcd-steward/restore/kube/history"
 )
 
 // censusTopMax bounds --top.
@@ -41,7 +41,7 @@ the current values, without etcd's history.` + objectDetails,
 
 type censusAnswer struct {
 	Point point.Resolved `json:"point"`
-	*inspect.Census
+	*history.Census
 }
 
 func (o *censusOptions) run(ctx context.Context, s *command.Session) (err error) {
@@ -63,7 +63,7 @@ func (o *censusOptions) run(ctx context.Context, s *command.Session) (err error)
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 	noteUnread(ctx, s.Call, b.Reader, q.Namespace)
-	census, err := inspect.TakeCensus(ctx, b.Reader, q.Namespace, o.top)
+	census, err := history.TakeCensus(ctx, b.Reader, q.Namespace, o.top)
 	if err != nil {
 		return err
 	}

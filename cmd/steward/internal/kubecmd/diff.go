@@ -11,14 +11,14 @@ import (
 	"math"
 	"slices"
 
-	"etcd-steward/backup/scratch"
-	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/diff"
@@ -79,7 +79,7 @@ func fieldFlags(o *diff.Options) []*command.Flag {
 }
 
 func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
-	heaplimit.Set(2 * command.StreamMemory)
+	platform.SetHeapLimit(2 * command.StreamMemory)
 	if err := o.completeArguments(s.Call); err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &past.ObjectSides{}
+	d := &keys.ObjectSides{}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if err := o.openSides(ctx, s, d); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	o.selection.noteDefaultNamespace(s.Call, o.api, q)
 	c := &diff.Comparison{Options: o.fields, Query: q, Events: o.events, Leases: o.leases}
 	// The summary comes first, so the objects wait in a file.
-	spool, err := scratch.New(d.Repo.View.Scratch, 0)
+	spool, err := rebuild.NewScratchDir(d.Repo.View.Scratch, 0)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 }
 
 // checkNamespace fails if neither side has a namespace: a mistyped one would have no differences.
-func checkNamespace(ctx context.Context, d *past.ObjectSides, name string) error {
+func checkNamespace(ctx context.Context, d *keys.ObjectSides, name string) error {
 	q := kube.Query{Types: []kube.Type{kube.Builtin("namespaces")}, Name: name}
 	advice, exists, err := findNamespace(ctx, d.First, name)
 	if err != nil || exists {
@@ -164,7 +164,7 @@ func objectWriter(c *command.Call, w io.Writer, summaryOnly bool) func(*diff.Obj
 }
 
 // printDifferences prints the summary, and then the lines of objectWriter.
-func printDifferences(ctx context.Context, c *command.Call, d *past.ObjectSides, found *diff.Summary,
+func printDifferences(ctx context.Context, c *command.Call, d *keys.ObjectSides, found *diff.Summary,
 	objects io.Reader,
 ) error {
 	if !c.JSON() && len(found.Groups) > 0 {

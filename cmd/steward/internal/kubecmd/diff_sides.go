@@ -10,12 +10,12 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube/api"
 )
 
@@ -92,7 +92,7 @@ func (o *diffOptions) parseSides(c *command.Call) (a, b *side, err error) {
 }
 
 // openSides opens the sides that the command line names. It finds both before anything is downloaded.
-func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past.ObjectSides) error {
+func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys.ObjectSides) error {
 	from, to, err := o.parseSides(s.Call)
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func hintArguments(err error) error {
 }
 
 // openCluster opens a restore point and the live cluster.
-func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *past.ObjectSides,
+func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *keys.ObjectSides,
 	a *point.Located, label string,
 ) error {
 	if !o.direct && (!s.Given(&s.Flags.Endpoints) || s.Given(&o.api.Kubeconfig, &o.api.Context)) {
@@ -168,7 +168,7 @@ func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *pa
 	return d.OpenReaders(ctx, a, nil)
 }
 
-func openServer(ctx context.Context, d *past.ObjectSides, a *point.Located, client *api.Client) error {
+func openServer(ctx context.Context, d *keys.ObjectSides, a *point.Located, client *api.Client) error {
 	if err := d.OpenReaders(ctx, a, nil); err != nil {
 		return err
 	}

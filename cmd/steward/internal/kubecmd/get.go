@@ -8,21 +8,21 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/inspect"
+	"etcd-steward/restore/kube/history"
 )
 
 type getOptions struct {
 	selection selection
 	point     command.PointOptions
 	objects   ObjectOptions
-	output    inspect.Options
+	output    history.PrintOptions
 }
 
 func getCommand() *command.Spec {
@@ -80,7 +80,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 		}
 	}
 	o.selection.noteDefaultNamespace(s.Call, api.Options{}, queries...)
-	l, err := inspect.PrintEach(ctx, s.Bars.Beside(s.Stdout), b.Reader, queries, o.output)
+	l, err := history.PrintEach(ctx, s.Bars.Beside(s.Stdout), b.Reader, queries, o.output)
 	if err != nil {
 		return err
 	}
@@ -107,13 +107,13 @@ func (o *getOptions) chooseOutput(c *command.Call) (err error) {
 	case o.output.Labels && !table:
 		return c.Usage("--show-labels cannot be combined with -o %s", format)
 	case format == "jsonpath":
-		o.output.Template, err = inspect.ParseTemplate(template)
+		o.output.Template, err = history.ParseTemplate(template)
 	}
 	return err
 }
 
 // noteObjectProblems prints warnings, and each hint once. The caller prints the final hint.
-func noteObjectProblems(c *command.Call, problems inspect.Problems, final string) {
+func noteObjectProblems(c *command.Call, problems history.Problems, final string) {
 	shown := map[string]bool{"": true, final: true}
 	for _, p := range problems {
 		if c.Warn("%s", p); !shown[p.Hint] {
@@ -125,7 +125,7 @@ func noteObjectProblems(c *command.Call, problems inspect.Problems, final string
 
 // explainNoMatch returns the result of a query without objects. Its hint points to other namespaces, similar
 // names or earlier times.
-func explainNoMatch(ctx context.Context, b *past.Objects, q kube.Query) error {
+func explainNoMatch(ctx context.Context, b *keys.Objects, q kube.Query) error {
 	subject, advice := "objects", "if it was deleted, read an earlier restore point, as in --to-time -1h"
 	if b.Point.File.Name != "" {
 		advice = "if it was deleted, read an older file"

@@ -11,16 +11,15 @@ import (
 
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/deleted"
 	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/history"
 )
 
 type historyOptions struct {
@@ -76,7 +75,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	case err != nil:
 		return err
 	case o.deleted:
-		return o.listDeletions(ctx, s, deleted.Selection{Query: q, Types: types})
+		return o.listDeletions(ctx, s, history.Selection{Query: q, Types: types})
 	case len(o.selection.words(s.Call)) == 0:
 		return s.Usage("missing argument: TYPE/NAME, -n NAMESPACE, or --deleted")
 	case q.Name == "":
@@ -97,7 +96,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	l.out = command.NewStream(s.Call, period.Newest(), "versions", versionText(period, s.Page().Wide),
 		func(v versionRow) any { return v })
 	err = r.EachHistory(ctx, period, w.Until.Without,
-		func(h *past.History) error { return l.addSpan(ctx, h) })
+		func(h *keys.History) error { return l.addSpan(ctx, h) })
 	if err != nil {
 		return err
 	}
@@ -105,8 +104,8 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // conclude names the history that was not searched.
-func (o *historyOptions) conclude(ctx context.Context, c *command.Call, r *past.Repo, w past.Window,
-	p *past.Period, verdict error,
+func (o *historyOptions) conclude(ctx context.Context, c *command.Call, r *keys.Repo, w keys.Window,
+	p *keys.Period, verdict error,
 ) error {
 	with := func(flags ...string) hint.Text { return hint.F("{steward kube history %s %s}", c.Arguments, flags) }
 	return source.Search{Call: c, Repo: r, With: with}.Conclude(ctx, w, p.Read, verdict,
@@ -116,7 +115,7 @@ func (o *historyOptions) conclude(ctx context.Context, c *command.Call, r *past.
 // openWindow opens the backups, and returns the part of their history that the flags ask for. A list of
 // recent edits or deletions begins a day ago by default.
 func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, recent string,
-) (r *past.Repo, w past.Window, err error) {
+) (r *keys.Repo, w keys.Window, err error) {
 	w.Since, w.Until, err = o.span.PointsSince(s.Call, &o.since)
 	if err != nil {
 		return nil, w, err
@@ -125,14 +124,14 @@ func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, rec
 	bounded := s.Given(&first.Time, &first.Revision, &last.ID, &last.Revision, &last.Timeline,
 		&o.objects.File.Name)
 	if recent != "" && o.since == "" && !bounded {
-		w.Since = past.About(cmp.Or(w.Until.Time, now).Add(-deletedWithin))
+		w.Since = keys.ApproximateStart(cmp.Or(w.Until.Time, now).Add(-deletedWithin))
 		s.Note("listing the %s since %s", recent, term.Time(w.Since.Time))
 	}
 	r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))
 	return r, w, err
 }
 
-func notePeriod(c *command.Call, p *past.Period) {
+func notePeriod(c *command.Call, p *keys.Period) {
 	if c.NoteSpan(p.Newest()); p.Short != "" {
 		c.Note("%s", p.Short)
 	}
@@ -159,7 +158,7 @@ type versionCounts struct {
 	Hidden int `json:"hidden"`
 }
 
-func (l *versionList) addSpan(ctx context.Context, h *past.History) error {
+func (l *versionList) addSpan(ctx context.Context, h *keys.History) error {
 	types, err := resolveTypes(ctx, h.Reader, h.Discover, l.types)
 	switch {
 	case errors.Is(err, kube.ErrUnknownType):
@@ -226,7 +225,7 @@ func (l *versionList) followDeletion(v *diff.Version) {
 	}
 }
 
-func (l *versionList) finish(p *past.Period) error {
+func (l *versionList) finish(p *keys.Period) error {
 	if l.ref == (kube.Ref{}) {
 		return l.unknownType
 	}
@@ -254,7 +253,7 @@ func (l *versionList) finish(p *past.Period) error {
 }
 
 // noteUndo prints the command that brings the object back, if the period ends without it.
-func (l *versionList) noteUndo(p *past.Period) {
+func (l *versionList) noteUndo(p *keys.Period) {
 	c, until := l.call, &l.span.Last
 	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), l.objects.sourceFlags(c, until))
 	toNewest := !c.Given(&until.ID, &until.Revision, &until.Time, &until.Timeline)
@@ -270,7 +269,7 @@ func (l *versionList) noteUndo(p *past.Period) {
 	}
 }
 
-func versionText(p *past.Period, wide bool) func(versionRow) string {
+func versionText(p *keys.Period, wide bool) func(versionRow) string {
 	const row = "%-*v  %-24s  %-10s  %s\n"
 	width := max(len("revision"), len(fmt.Sprint(p.Newest().Last)))
 	title := fmt.Sprintf(row, width, "REVISION", "SEEN", "CHANGE", "MANAGER")
@@ -283,7 +282,7 @@ func versionText(p *past.Period, wide bool) func(versionRow) string {
 			}
 			title += fmt.Sprintf("timeline %s, %s a restore:\n", timeline, side)
 		}
-		seen := screen.ChangeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
+		seen := command.ChangeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
 		text := title + fmt.Sprintf(row, width, v.Revision, seen, v.Change,
 			cmp.Or(strings.Join(v.Managers, ", "), "-"))
 		title = ""

@@ -10,16 +10,15 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/deleted"
+	"etcd-steward/restore/kube/history"
 )
 
 // deletedWithin is how far back deletions are listed by default.
@@ -38,19 +37,19 @@ type burstRow struct {
 	Objects []kube.Ref `json:"objects"`
 	Undo    string     `json:"undo"`
 
-	newest *deleted.Deletion
+	newest *history.Deletion
 }
 
 type deletionRow struct {
-	*deleted.Deletion
+	*history.Deletion
 	// Undo is empty if no restore point precedes the deletion.
 	Undo string `json:"undo,omitempty"`
 
 	steps []string // the commands of Undo
 }
 
-func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, of deleted.Selection) error {
-	heaplimit.Set(2 * command.StreamMemory)
+func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, of history.Selection) error {
+	platform.SetHeapLimit(2 * command.StreamMemory)
 	if s.Given(&o.fields.Status, &o.fields.Metadata, &o.fields.Secrets) {
 		return s.Usage("--deleted shows no fields: leave out --status, --metadata and --show-secrets")
 	}
@@ -104,7 +103,7 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 	return o.conclude(ctx, s.Call, r, w, found.Period, o.deletionsVerdict(found, of.Query))
 }
 
-func (o *historyOptions) deletionsVerdict(found *past.Deletions, q kube.Query) error {
+func (o *historyOptions) deletionsVerdict(found *keys.Deletions, q kube.Query) error {
 	advice := "--since DURATION reads further back"
 	if o.objects.File.Name != "" {
 		advice = "a file has only the changes since etcd's last compaction"
@@ -134,7 +133,7 @@ func shortRef(r kube.Ref) kube.Ref {
 }
 
 // subjectOf names what a person has deleted.
-func subjectOf(d *deleted.Deletion) string {
+func subjectOf(d *history.Deletion) string {
 	if d.Release != (kube.Release{}) {
 		return "Helm release " + d.Release.String()
 	}
@@ -144,8 +143,8 @@ func subjectOf(d *deleted.Deletion) string {
 	return shortRef(d.Object).String()
 }
 
-func deletionTime(d *deleted.Deletion) string {
-	return screen.ChangeTime(rebuild.Time{After: d.SeenAfter, By: d.SeenBy})
+func deletionTime(d *history.Deletion) string {
+	return command.ChangeTime(rebuild.Time{After: d.SeenAfter, By: d.SeenBy})
 }
 
 func (a deletionsAnswer) printRows(p *term.Page) {
@@ -159,7 +158,7 @@ func (a deletionsAnswer) printRows(p *term.Page) {
 	aligned.Table(table)
 	lines := strings.Split(aligned.String(), "\n")
 	p.Line("%s", lines[0])
-	bursts, open := a.Bursts, (*deleted.Burst)(nil)
+	bursts, open := a.Bursts, (*history.Burst)(nil)
 	for i, d := range a.Deletions {
 		begins := len(bursts) > 0 && bursts[0].newest == d.Deletion
 		if begins || open != nil && d.Burst != open && !d.Routine {
@@ -195,14 +194,14 @@ func (d deletionRow) printDetails(p *term.Page) {
 }
 
 // noteUnlisted names what a list cannot have, and what it leaves out.
-func noteUnlisted(ctx context.Context, c *command.Call, found *past.Deletions) {
+func noteUnlisted(ctx context.Context, c *command.Call, found *keys.Deletions) {
 	if found.Unread != "" {
 		c.Warn("%s", found.Unread)
 	}
 	noteGaps(c, found.Period, "objects that were both created and deleted in a gap are not listed")
 	if found.Dropped > 0 {
 		c.Warn("only the last %d of %d deletions are listed; narrow the list with -n or --to-time",
-			deleted.MaxListed, deleted.MaxListed+found.Dropped)
+			history.MaxListed, history.MaxListed+found.Dropped)
 	}
 	var counts []string
 	for _, name := range slices.Sorted(maps.Keys(found.Routine)) {
@@ -218,7 +217,7 @@ func noteUnlisted(ctx context.Context, c *command.Call, found *past.Deletions) {
 	c.Note("searched revisions %d to %d%s", min(max(1, found.Spans[0].Complete), found.Spans[0].Last), span.Last, end)
 }
 
-func noteGaps(c *command.Call, p *past.Period, consequence string) {
+func noteGaps(c *command.Call, p *keys.Period, consequence string) {
 	gaps := 0
 	for i, span := range p.Spans[1:] {
 		if span.Timeline == p.Spans[i].Timeline {

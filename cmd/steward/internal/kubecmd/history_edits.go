@@ -7,10 +7,9 @@ import (
 	"strings"
 
 	"etcd-steward/backup/rebuild"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/diff"
@@ -33,7 +32,7 @@ func (o *historyOptions) listEdits(ctx context.Context, s *command.Session, q ku
 	out := command.NewStream(s.Call, period.Newest(), "edits", editText(period, s.Page().Wide),
 		func(v versionRow) any { return v })
 	var unknownType error
-	err = r.EachHistory(ctx, period, w.Until.Without, func(h *past.History) error {
+	err = r.EachHistory(ctx, period, w.Until.Without, func(h *keys.History) error {
 		q.Types, unknownType = resolveTypes(ctx, h.Reader, h.Discover, types)
 		if errors.Is(unknownType, kube.ErrUnknownType) { // a later span may have it
 			return nil
@@ -56,7 +55,7 @@ func (o *historyOptions) listEdits(ctx context.Context, s *command.Session, q ku
 	return o.conclude(ctx, s.Call, r, w, period, err)
 }
 
-func editText(p *past.Period, wide bool) func(versionRow) string {
+func editText(p *keys.Period, wide bool) func(versionRow) string {
 	const row = "%-*v  %-24s  %s\n"
 	width := max(len("revision"), len(fmt.Sprint(p.Newest().Last)))
 	title := fmt.Sprintf(row, width, "REVISION", "SEEN", "OBJECT")
@@ -65,7 +64,7 @@ func editText(p *past.Period, wide bool) func(versionRow) string {
 		if len(v.Managers) > 0 {
 			subject += "  (by " + strings.Join(v.Managers, ", ") + ")"
 		}
-		seen := screen.ChangeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
+		seen := command.ChangeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
 		text := title + fmt.Sprintf(row, width, v.Revision, seen, subject) + v.details(wide)
 		title = ""
 		return text

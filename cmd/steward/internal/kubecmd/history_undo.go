@@ -9,12 +9,12 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/deleted"
 	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/history"
 )
 
 // undoCommand names its restore point, so that it also finishes an interrupted run.
-func undoCommand(d *deleted.Deletion) hint.Text {
+func undoCommand(d *history.Deletion) hint.Text {
 	if d.Release != (kube.Release{}) {
 		return releaseCommand(d.Release, pointBefore(d))
 	}
@@ -27,7 +27,7 @@ func undoCommand(d *deleted.Deletion) hint.Text {
 
 // undoSteps returns the commands that undo a deletion, with further flags for each program. After an upgrade,
 // Helm goes first: Helm 3 cannot roll back to a version whose dropped objects exist already.
-func undoSteps(d *deleted.Deletion, applyFlags, helmFlags []string) (steps []hint.Text) {
+func undoSteps(d *history.Deletion, applyFlags, helmFlags []string) (steps []hint.Text) {
 	u := d.Upgrade
 	if u == nil {
 		return []hint.Text{hint.F("{%s %s}", undoCommand(d), applyFlags)}
@@ -53,7 +53,7 @@ func releaseCommand(r kube.Release, at []string) hint.Text {
 	return hint.F("{steward kube apply --release %s -n %s --undo %s}", term.Clean(r.Name), term.Clean(r.Namespace), at)
 }
 
-func pointBefore(d *deleted.Deletion) []string {
+func pointBefore(d *history.Deletion) []string {
 	words := []string{"--to-revision", fmt.Sprint(d.Before)}
 	if d.Timeline != (object.Timeline{}) {
 		words = append(words, "--timeline", d.Timeline.String())
@@ -62,8 +62,8 @@ func pointBefore(d *deleted.Deletion) []string {
 }
 
 // deletionAt returns the deletion that begins with a version.
-func deletionAt(v *diff.Version) *deleted.Deletion {
-	return &deleted.Deletion{Object: v.Ref, Timeline: v.Timeline, Before: object.Revision(v.Revision - 1)}
+func deletionAt(v *diff.Version) *history.Deletion {
+	return &history.Deletion{Object: v.Ref, Timeline: v.Timeline, Before: object.Revision(v.Revision - 1)}
 }
 
 // editUndo returns the command that gives an object the content that it had before an edit.
@@ -86,8 +86,8 @@ func (v versionRow) details(wide bool) string {
 }
 
 // splitBursts groups deletions that follow each other in one burst. Any other is a group of its own.
-func splitBursts(all []*deleted.Deletion) (runs [][]*deleted.Deletion) {
-	last := map[*deleted.Burst]int{}
+func splitBursts(all []*history.Deletion) (runs [][]*history.Deletion) {
+	last := map[*history.Burst]int{}
 	for _, d := range all {
 		i, known := last[d.Burst]
 		if !known || d.Burst == nil {
@@ -100,17 +100,17 @@ func splitBursts(all []*deleted.Deletion) (runs [][]*deleted.Deletion) {
 
 // precedesEdit reports whether the restore point of a deletion has older content than a later deletion of the
 // same burst has removed. One command must not undo both.
-func precedesEdit(d *deleted.Deletion) bool {
+func precedesEdit(d *history.Deletion) bool {
 	return d.Burst != nil && slices.ContainsFunc(d.Burst.Deletions,
-		func(later *deleted.Deletion) bool { return later.Edited > d.Before })
+		func(later *history.Deletion) bool { return later.Edited > d.Before })
 }
 
 // undoneTogether returns the newest deletions of a run that one command should undo.
-func undoneTogether(run []*deleted.Deletion) []*deleted.Deletion {
+func undoneTogether(run []*history.Deletion) []*history.Deletion {
 	if i := slices.IndexFunc(run, precedesEdit); i >= 0 {
 		run = run[:i]
 	}
-	for len(run) > 0 && run[len(run)-1].State == deleted.Back {
+	for len(run) > 0 && run[len(run)-1].State == history.Back {
 		run = run[:len(run)-1]
 	}
 	return run

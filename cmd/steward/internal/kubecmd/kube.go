@@ -6,14 +6,13 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/keyring"
 )
 
 // Command returns `steward kube`.
@@ -61,14 +60,14 @@ func (o *ObjectOptions) Flags() []*command.Flag {
 // Kube returns the prefix and the keys of encryption at rest. It searches the node kits of view's repository.
 func (o *ObjectOptions) Kube(ctx context.Context, c *command.Call, view backup.ViewOptions,
 ) (_ kube.Options, err error) {
-	search := keyring.Options{Root: "/", Repo: view.Repo, Identities: view.Identities, Note: c.Note}
+	search := kube.KeyringOptions{Root: "/", Repo: view.Repo, Identities: view.Identities, Note: c.Note}
 	if o.EncryptionConfig != "" {
-		if search.Given, err = keyring.ReadFile(o.EncryptionConfig); err != nil {
+		if search.Given, err = kube.ReadEncryptionConfig(o.EncryptionConfig); err != nil {
 			return kube.Options{}, fail.New(fail.Usage, fmt.Errorf("--encryption-config: %w", err),
 				"pass the file of kube-apiserver's --encryption-provider-config")
 		}
 	}
-	return kube.Options{Prefix: o.Prefix, Keys: keyring.New(ctx, search)}, nil
+	return kube.Options{Prefix: o.Prefix, Keys: kube.NewKeyring(ctx, search)}, nil
 }
 
 // sourceFlags repeats those flags that lead to the backup which Call.Complete does not add.
@@ -78,14 +77,14 @@ func (o *ObjectOptions) sourceFlags(c *command.Call, at *command.PointOptions) [
 }
 
 func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session, q *source.Request,
-) (*past.Repo, error) {
+) (*keys.Repo, error) {
 	r, _, err := o.openRepos(ctx, s, q, o.File.Name, o.File.Name)
 	return r, err
 }
 
 // openRepos opens two files, or the store for "". The first result has the keys for both.
 func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, q *source.Request, a, b string,
-) (first, second *past.Repo, err error) {
+) (first, second *keys.Repo, err error) {
 	if a == "" || b == "" {
 		if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 			return nil, nil, err
@@ -111,7 +110,7 @@ func noteUnread(ctx context.Context, c *command.Call, r *kube.Reader, namespace 
 
 // openAt fetches a restore point, and reports which one it is. The caller must close the result.
 func (o *ObjectOptions) openAt(ctx context.Context, s *command.Session, at point.Point,
-) (*past.Objects, error) {
+) (*keys.Objects, error) {
 	r, err := o.openRepo(ctx, s, source.Read(at))
 	if err != nil {
 		return nil, err

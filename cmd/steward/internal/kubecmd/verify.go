@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/kits"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
@@ -17,8 +17,6 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/verify"
-	"etcd-steward/restore/kube/verify/drift"
-	"etcd-steward/restore/kube/verify/report"
 )
 
 // ReconcileOptions are the options that `kube verify` shares with the restores that end with it.
@@ -130,7 +128,7 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 	}
 	defer func() { err = cmp.Or(err, objects.Close()) }()
 	o.Backup, o.Scratch, o.Command = objects.Reader, stored.View.Scratch, v.commandsAt(s.Call, o.Restore)
-	o.Accepted, err = drift.ParseAccepted(v.accept, func(name string) (kube.Type, error) {
+	o.Accepted, err = verify.ParseAccepted(v.accept, func(name string) (kube.Type, error) {
 		if t, err := objects.Resolve(name); err == nil || objects.Discover(ctx) != nil {
 			return t, err
 		}
@@ -141,7 +139,7 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 	}
 	// The keys that count are those that signed the tokens of the pods that kept running.
 	if r := stored.View.Repo; r != nil {
-		o.AccountKeys, err = verify.AccountKeys(ctx, kits.Of(r.Documents()), stored.View.Identities,
+		o.AccountKeys, err = verify.AccountKeys(ctx, kit.StoreOf(r.Documents()), stored.View.Identities,
 			o.Restore.Time)
 	}
 	if err != nil {
@@ -196,7 +194,7 @@ func completeResult(c *command.Call, r verify.Result) *verify.Result {
 // runVerify shows the rounds, then the last result, also after Ctrl-C.
 func runVerify(ctx context.Context, c *command.Call, o verify.Options) error {
 	c.Note("verifying %s for up to %s", o.Client.Server(), term.Age(o.Wait))
-	events, log := report.NewEvents(c.Stdout), &report.Log{}
+	events, log := newVerifyEvents(c.Stdout), &verifyLog{}
 	var screen *term.Screen
 	o.Progress = func(r *verify.Result) error {
 		r = completeResult(c, *r)
@@ -207,7 +205,7 @@ func runVerify(ctx context.Context, c *command.Call, o verify.Options) error {
 			screen, _ = term.NewScreen(c.Stderr)
 		}
 		if screen != nil {
-			text := report.Live(r, o.Wait)
+			text := verifyLivePage(r, o.Wait)
 			return screen.Draw(text, hint.Plain(text).Whole()...)
 		}
 		return c.PrintTo(c.Stderr, func(p *term.Page) { log.Print(p, r) })
@@ -222,11 +220,11 @@ func runVerify(ctx context.Context, c *command.Call, o verify.Options) error {
 	if result = completeResult(c, *result); c.JSON() {
 		err = cmp.Or(err, events.Result(result))
 	} else {
-		err = cmp.Or(err, c.PrintTo(c.Stdout, func(p *term.Page) { report.Print(p, result) }))
+		err = cmp.Or(err, c.PrintTo(c.Stdout, func(p *term.Page) { printVerifyReport(p, result) }))
 	}
 	if err != nil || result.Reconciled {
 		return err
 	}
-	return command.Wanting(report.Causes(result.Findings)[0].Next, "the cluster is not verified as reconciled: %s",
-		report.Tally(result))
+	return command.Wanting(blockingCauses(result.Findings)[0].Next, "the cluster is not verified as reconciled: %s",
+		tallyBlocking(result))
 }

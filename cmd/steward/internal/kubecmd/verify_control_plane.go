@@ -11,7 +11,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/verify"
 	"etcd-steward/restore/kube/vitals"
 )
@@ -27,7 +27,7 @@ var errControlPlaneWorks = errors.New("the control plane works")
 
 func awaitControlPlane(ctx context.Context, c *command.Call, o verify.Options) error {
 	c.Note("kube verify: checking the control plane at %s for up to %s", o.Client.Server(), term.Age(o.Wait))
-	var open []finding.Finding
+	var open []converge.Finding
 	o.Progress = func(r *verify.Result) error {
 		open = controlPlaneProblems(r.Findings)
 		if len(open) == 0 {
@@ -45,7 +45,7 @@ func awaitControlPlane(ctx context.Context, c *command.Call, o verify.Options) e
 	return controlPlaneError(open)
 }
 
-func controlPlaneError(open []finding.Finding) error {
+func controlPlaneError(open []converge.Finding) error {
 	var messages []string
 	for _, f := range open {
 		subject := strings.TrimSpace(string(f.Component) + " " + cmp.Or(f.Object.String(), f.Node))
@@ -55,11 +55,11 @@ func controlPlaneError(open []finding.Finding) error {
 }
 
 // controlPlaneProblems leaves out the findings about nodes, workloads and other objects of the cluster.
-func controlPlaneProblems(all []finding.Finding) []finding.Finding {
-	parts := []finding.Component{
-		finding.Etcd, finding.APIServer, finding.ControllerManager, finding.Scheduler,
+func controlPlaneProblems(all []converge.Finding) []converge.Finding {
+	parts := []converge.Component{
+		converge.Etcd, converge.APIServer, converge.ControllerManager, converge.Scheduler,
 	}
-	return slices.DeleteFunc(finding.Blocking(all), func(f finding.Finding) bool {
+	return slices.DeleteFunc(converge.Blocking(all), func(f converge.Finding) bool {
 		isOwn := f.Object == kube.Ref{} || f.Object.Resource == "leases" || vitals.IsCanary(f.Object)
 		return !isOwn || !slices.Contains(parts, f.Component)
 	})

@@ -13,11 +13,11 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/verify"
+	"etcd-steward/restore/planner"
 )
 
 func (v *verifyOptions) namesPoint() bool { return v.At != point.Point{Without: v.At.Without} }
@@ -41,14 +41,14 @@ func (v *verifyOptions) parseUnrecorded(c *command.Call) (err error) {
 }
 
 // openRestore fetches the restore point, and sets o.Restore and o.Etcd. The caller must close the result.
-func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, stored *past.Repo,
+func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, stored *keys.Repo,
 	o *verify.Options,
-) (*past.Objects, error) {
+) (*keys.Objects, error) {
 	var running object.ClusterID
 	var etcd *verify.Etcd
 	access, unreachable := s.Access()
 	if unreachable == nil {
-		access.Timeout = past.LiveTimeout
+		access.Timeout = keys.LiveTimeout
 		if etcd, unreachable = verify.FindEtcd(ctx, access.Credentials(), access.Endpoints); etcd != nil {
 			running = etcd.ID
 		}
@@ -94,7 +94,7 @@ func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, sto
 }
 
 // locateRestored locates the point that was named, else that of a record, else the newest.
-func (v *verifyOptions) locateRestored(ctx context.Context, stored *past.Repo, record *repo.Successor,
+func (v *verifyOptions) locateRestored(ctx context.Context, stored *keys.Repo, record *repo.Successor,
 ) (*point.Located, error) {
 	locate := func(p point.Point) (*point.Located, error) {
 		p.Without = v.At.Without

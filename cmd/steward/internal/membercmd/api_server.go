@@ -6,15 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/readyz"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
+	"etcd-steward/restore/planner"
 )
 
 const (
@@ -30,7 +29,7 @@ func awaitControlPlane(ctx context.Context, s *command.Session, b membership.Bas
 	if !planner.HasKit(s.StateDir()) || len(etcdsWithoutData(s)) > 0 {
 		return
 	}
-	control := setup.NewControl(s.Machine())
+	control := control.New(s.Machine())
 	for _, w := range control.Machine.Part("kube-apiserver") {
 		pid, err := control.Running(ctx, w)
 		if w.Held || w.Kind != host.StaticPod && pid == 0 { // nothing would start it
@@ -82,10 +81,10 @@ func awaitVoter(ctx context.Context, s *command.Session, b membership.Basis) err
 
 // awaitAPIServer waits until an API server is ready. After some crashes, the kubelet waits for up to five
 // minutes before the next start, but not for a pod that is new to it.
-func awaitAPIServer(ctx context.Context, c *setup.Control, w *host.Workload, say func(string, ...any),
+func awaitAPIServer(ctx context.Context, c *control.Control, w *host.Workload, say func(string, ...any),
 	limit time.Duration,
 ) error {
-	var gate readyz.Gate
+	var gate host.ReadyPoller
 	var why error
 	relaunches := 0
 	ready, err := wait.Until(ctx, time.Second, limit, func() (bool, error) {

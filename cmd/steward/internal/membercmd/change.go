@@ -7,22 +7,20 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/members/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/internal/uptime"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
-	"etcd-steward/membership/act"
-	"etcd-steward/membership/operate"
+	"etcd-steward/membership/change"
 )
 
 // changeGroups are the shared flags of every command that plans a change of members.
@@ -98,7 +96,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	if err != nil {
 		return err
 	}
-	if err := changelock.New(m.site.Access, p, c.Basis, s.Note).CheckFree(ctx); err != nil {
+	if err := membership.NewChangeLock(m.site.Access, p, c.Basis, s.Note).CheckFree(ctx); err != nil {
 		return err
 	}
 	m.site.CheckData = guardData(s, m.site, p, o.force != "")
@@ -116,7 +114,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 }
 
 // beginChange prepares this machine, and opens the plans.
-func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, want request) (*change, error) {
+func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, want request) (*memberChange, error) {
 	joins := o.kit != nil && !o.noWait && !s.NoStore() && becomesMember(ctx, s, want)
 	if joins {
 		err := o.kit.restoreBeforePlan(ctx, s, want.member, o.kind.setAside)
@@ -128,7 +126,7 @@ func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, wan
 	if err != nil {
 		return nil, err
 	}
-	m, err := newChange(all, want.op)
+	m, err := newMemberChange(all, want.op)
 	if err != nil {
 		return nil, err
 	}
@@ -187,18 +185,18 @@ func draftWhenCalm(ctx context.Context, c *command.Call, survey func() (membersh
 	}
 }
 
-// change is a command that changes the members of a cluster.
-type change struct {
+// memberChange is a command that changes the members of a cluster.
+type memberChange struct {
 	*plancmd.Plans
-	site *act.Site
+	site *change.Site
 	// joins is set if this machine is to become a member, and has a store.
 	joins bool
 	// planned is the survey for a new plan.
 	planned *probe.View
 }
 
-// newChange checks what it can without the cluster, and before a person is asked.
-func newChange(all *plancmd.Plans, op host.Operation) (*change, error) {
+// newMemberChange checks what it can without the cluster, and before a person is asked.
+func newMemberChange(all *plancmd.Plans, op host.Operation) (*memberChange, error) {
 	if _, err := all.Config.Recipients(); err != nil && all.Store != nil {
 		return nil, err
 	}
@@ -206,11 +204,11 @@ func newChange(all *plancmd.Plans, op host.Operation) (*change, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &change{Plans: all, site: site}, site.Host.Machine.Refuse(op)
+	return &memberChange{Plans: all, site: site}, site.Host.Machine.Refuse(op)
 }
 
 // survey returns what a plan is made from.
-func (m *change) survey(ctx context.Context, op host.Operation, force string) (membership.Origin, error) {
+func (m *memberChange) survey(ctx context.Context, op host.Operation, force string) (membership.Origin, error) {
 	s, site, access := m.Session, m.site, m.site.Access
 	if wider, err := s.ReadAccess(); err == nil && (op == host.Add || op == host.Replace) {
 		// A new machine's etcd is down. Only the first source, its own settings, may lead to a change.
@@ -227,7 +225,7 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 		return membership.Origin{}, err
 	}
 	origin := membership.Origin{
-		View: v, At: uptime.Now(), Host: command.Hostname(), Force: force,
+		View: v, At: platform.CurrentMoment(), Host: command.Hostname(), Force: force,
 		Like: site.Host.Like(v), Signs: site.CanSign(v), Place: command.RestorePlace(s, site.Host.Machine),
 		Lookup: func(name string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -246,7 +244,7 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 }
 
 // adviseEndpoints completes the error of a new member's machine that has found no other member.
-func (m *change) adviseEndpoints(v *probe.View, err error) error {
+func (m *memberChange) adviseEndpoints(v *probe.View, err error) error {
 	if !m.joins || v == nil || len(v.Answering()) > 0 || m.Given(&m.Flags.Endpoints) {
 		return err
 	}
@@ -254,7 +252,7 @@ func (m *change) adviseEndpoints(v *probe.View, err error) error {
 }
 
 // inviteOthers prints the commands for the other machines of a new plan.
-func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
+func (m *memberChange) inviteOthers(ctx context.Context, c *change.Operation) error {
 	if cl, _ := m.Cluster(); c.Plan.Kind == membership.KindRemove && checkup.IsInPods(cl) {
 		m.Note("afterwards, lower the replicas: the member stays out only as long as its pod lives")
 		return nil
@@ -275,7 +273,7 @@ func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
 }
 
 // carryOut executes this machine's parties of an open plan.
-func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Change) error {
+func (o *changeOptions) carryOut(ctx context.Context, m *memberChange, c *change.Operation) error {
 	p := c.Plan
 	if o.noWait {
 		m.Note("the plan is open; to resume it here: %s",

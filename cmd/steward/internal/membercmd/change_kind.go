@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/members/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/address"
@@ -14,9 +13,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
-	"etcd-steward/membership/act"
-	"etcd-steward/membership/operate"
-	"etcd-steward/membership/step"
+	"etcd-steward/membership/change"
 )
 
 // ChangeKind returns the kind of the plans that add, replace, remove, promote or update a member.
@@ -56,7 +53,7 @@ func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
 	if err != nil {
 		return err
 	}
-	if err := operate.ReachAsMember(site, *cl, j.Plan); err != nil {
+	if err := ReachAsMember(site, *cl, j.Plan); err != nil {
 		return err
 	}
 	site.CheckData = guardData(j.Session, site, j.Plan, false)
@@ -82,7 +79,7 @@ func inferEtcd(j *plancmd.Joined) error {
 }
 
 // equipRunner prepares a runner for a change of members, whichever command executes it.
-func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site, seen *probe.View) error {
+func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *change.Site, seen *probe.View) error {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
 		return err
@@ -92,7 +89,7 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
 	}
 	access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
-	_, isDead := p.Step(step.ConfirmDead) // one that answers may be the member whose changes were recorded
+	_, isDead := p.Step(membership.ActionConfirmDead) // one that answers may be the member whose changes were recorded
 	switch {
 	case all.NoStore():
 		site.Backup = localBackup{all.Session, access, p.ID}.take
@@ -108,7 +105,7 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 		return hint.F("{%s %s %s}", run, loginFlags(all.Session), all.StoreFlags()).String()
 	}
 	all.Abridge(r, func(plan.Step) {}) // the actions say what they change
-	changelock.New(site.Access, p, b, all.Note).Guard(r)
+	membership.NewChangeLock(site.Access, p, b, all.Note).Guard(r)
 	return nil
 }
 
@@ -166,7 +163,7 @@ func (changeKind) Rollback(ctx context.Context, j *plancmd.Joined, party string,
 // AfterRollback names the one thing that a rollback cannot undo.
 func (changeKind) AfterRollback(_ context.Context, j *plancmd.Joined, finished bool) error {
 	b, err := membership.BasisOf(*j.Plan)
-	if st := j.State.Steps[step.WaitGone]; err == nil && finished && st != nil && b.Adds != nil {
+	if st := j.State.Steps[membership.ActionWaitGone]; err == nil && finished && st != nil && b.Adds != nil {
 		j.Note("%s stays removed; to fill its place: %s", b.Removed().Short(),
 			hint.F("{steward member add %s %s}", b.Adds.Name, b.Adds.PeerURL))
 	}

@@ -5,10 +5,10 @@ import (
 	"os"
 	"slices"
 
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -23,7 +23,7 @@ type DaemonTask struct {
 	// ByHand reports a configuration that setup refuses. Only the unit is left to start.
 	ByHand bool
 	// lacking is set if ByHand is, since only setup restores URLs.
-	lacking provision.Lacking
+	lacking setup.Lacking
 }
 
 // FindDaemonTask returns what is left to do here. It does not start the daemon itself: only a person has the
@@ -34,7 +34,7 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 	if status.Ask(ctx, s.Config.Listen) != nil {
 		return DaemonTask{}
 	}
-	if service, _ := provision.InspectService(ctx); service.Active {
+	if service, _ := setup.InspectService(ctx); service.Active {
 		return DaemonTask{}
 	}
 	path := s.Config.Path()
@@ -44,7 +44,7 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 	if !s.Config.HasDefault() || path != "" && path != config.DefaultPath {
 		return DaemonTask{
 			command: hint.F("{systemctl enable --now stewardd}"), ByHand: true,
-			lacking: provision.Machine{Root: "/"}.LackingURLs(s.Config),
+			lacking: setup.Machine{Root: "/"}.LackingURLs(s.Config),
 		}
 	}
 	if mustJoin(ctx, s) {
@@ -70,7 +70,7 @@ func mustJoin(ctx context.Context, s *command.Session) bool {
 	if len(s.Repos) == 0 || isSecondary(s) {
 		return s.Config.Trust.RosterKey != ""
 	}
-	return provision.MustJoin(ctx, s.Config, s.Repos[0])
+	return setup.MustJoin(ctx, s.Config, s.Repos[0])
 }
 
 // IsDone reports whether stewardd runs.

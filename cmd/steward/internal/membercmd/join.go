@@ -12,7 +12,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
-	"etcd-steward/membership/operate"
+	"etcd-steward/membership/change"
 )
 
 type joinOptions struct {
@@ -73,7 +73,7 @@ func (o *joinOptions) run(ctx context.Context, s *command.Session) error {
 // offerRollback offers to undo this machine's part if the plan is being rolled back elsewhere. --yes was not
 // meant for that question.
 func offerRollback(ctx context.Context, j *plancmd.Joined, party string, cause error) error {
-	if ctx.Err() != nil || !operate.RollsBack(ctx, j.Runner, j.Plan, party) {
+	if ctx.Err() != nil || !change.RollsBack(ctx, j.Runner, j.Plan, party) {
 		return cause
 	}
 	typed := hint.F("{steward plan rollback %s --party %s}", j.Plan.ID, party)

@@ -11,9 +11,9 @@ import (
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 )
 
@@ -77,7 +77,7 @@ func keepSnapshot(object *os.File, path string) error {
 	if err != nil {
 		return err
 	}
-	if err = space.Check(f, filepath.Dir(path), info.Size()); err == nil {
+	if err = disk.CheckSpace(f, filepath.Dir(path), info.Size()); err == nil {
 		_, err = io.Copy(f, io.NewSectionReader(object, 0, info.Size()))
 	}
 	if err != nil {

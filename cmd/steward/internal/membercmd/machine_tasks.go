@@ -5,9 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -52,7 +51,7 @@ func isCorrupt(ctx context.Context, s *command.Session, b membership.Basis) bool
 	}
 	access.Endpoints = b.Endpoints()
 	v, err := probe.Look(ctx, access, probe.Options{})
-	return err == nil && len(gate.Of(v).Alarms("CORRUPT")) > 0
+	return err == nil && len(membership.GateClusterOf(v).Alarms("CORRUPT")) > 0
 }
 
 func replaceHint(e *host.Workload) hint.Text {

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/membership"
-	"etcd-steward/restore/move"
+	"etcd-steward/restore/install"
 )
 
 // finishMachine follows a change that has made this machine a member. A replaced machine has lost the members
@@ -28,7 +28,7 @@ func finishMachine(ctx context.Context, s *command.Session, b membership.Basis, 
 	tasks.withoutData = etcdsWithoutData(s)
 	if b.Removes != 0 {
 		tasks.corrupt = isCorrupt(ctx, s, b)
-		tasks.absent, tasks.oldHost = absentSecondaries(s), cmp.Or(move.HostsOf(b.Removed().PeerURLs)...)
+		tasks.absent, tasks.oldHost = absentSecondaries(s), cmp.Or(install.HostsOf(b.Removed().PeerURLs)...)
 	}
 	noteTasks(s, tasks, FindDaemonTask(ctx, s))
 	return err
@@ -40,7 +40,7 @@ func replaceOthers(ctx context.Context, s *command.Session, b membership.Basis, 
 	for _, e := range etcdsWithoutData(s) {
 		target := command.Target{Cluster: secondaryOf(s.Config, e), Etcd: e.Name}
 		peerURL := cmp.Or(e.URLs("initial-advertise-peer-urls")...)
-		sameHost := slices.Equal(move.HostsOf([]string{peerURL}), move.HostsOf([]string{b.Adds.PeerURL}))
+		sameHost := slices.Equal(install.HostsOf([]string{peerURL}), install.HostsOf([]string{b.Adds.PeerURL}))
 		if !address.IsHere(peerURL) || target.Cluster == "" && !sameHost {
 			continue
 		}

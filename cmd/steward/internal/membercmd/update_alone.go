@@ -8,16 +8,16 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/install"
 )
 
 // startsWithin bounds the wait for an etcd at its new address.
@@ -31,7 +31,7 @@ func readdressOnlyMember(ctx context.Context, s *command.Session, member, peerUR
 	if e == nil || e.Member() != member {
 		return true, nil
 	}
-	gone := inplace.FindNewAddress(m, e)
+	gone := install.FindNewAddress(m, e)
 	if gone == nil {
 		return true, nil
 	}
@@ -40,7 +40,7 @@ func readdressOnlyMember(ctx context.Context, s *command.Session, member, peerUR
 		return false, fail.Refused(fmt.Errorf("%s does not have an IP address of this machine", peerURL),
 			hint.F("{ip address} lists them"))
 	}
-	edit, err := inplace.Readdress(m, gone.Old, to.Hostname())
+	edit, err := install.Readdress(m, gone.Old, to.Hostname())
 	if err != nil {
 		return false, err
 	}
@@ -78,8 +78,8 @@ func noteOldAddress(s *command.Session, old string) {
 
 func startReaddressed(ctx context.Context, s *command.Session) error {
 	m := s.Machine()
-	control := setup.NewControl(m)
-	err := inplace.RestartKubelet(ctx, m, s.Note)
+	control := control.New(m)
+	err := install.RestartKubelet(ctx, m, s.Note)
 	for _, w := range append(m.Etcds, m.Parts...) {
 		if err == nil && w.Kind == host.Unit {
 			err = control.Relaunch(ctx, &w, s.Note, nil)
@@ -111,9 +111,9 @@ func restartControlPlane(ctx context.Context, s *command.Session) error {
 	var err error
 	for _, w := range m.Part("kube-apiserver") {
 		s.Note("waiting for %s", w.Label())
-		err = errors.Join(err, awaitAPIServer(ctx, setup.NewControl(m), w, s.Note, readyWithin))
+		err = errors.Join(err, awaitAPIServer(ctx, control.New(m), w, s.Note, readyWithin))
 	}
-	err = errors.Join(err, inplace.RestartStale(ctx, m, s.Note))
+	err = errors.Join(err, install.RestartStaleControlPlane(ctx, m, s.Note))
 	if err != nil && ctx.Err() == nil {
 		s.Alert("Kubernetes may not work at the new address: %v", err)
 	}

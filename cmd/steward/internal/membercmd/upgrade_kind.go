@@ -5,10 +5,9 @@ import (
 
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/upgrade"
-	upgradeact "etcd-steward/membership/upgrade/act"
 )
 
 // UpgradeKind returns the kind of the plans that change etcd's version.
@@ -16,7 +15,7 @@ func UpgradeKind() plancmd.Kind { return upgradeKind{} }
 
 type upgradeKind struct {
 	plancmd.Base
-	source upgradeact.Source // zero for the one that this machine remembers
+	source upgrade.Source // zero for the one that this machine remembers
 }
 
 func (upgradeKind) Owns(name string) bool { return name == upgrade.Kind }
@@ -25,7 +24,7 @@ func (upgradeKind) Owns(name string) bool { return name == upgrade.Kind }
 func (upgradeKind) Party(*plancmd.Joined) (string, error) { return "", nil }
 
 // joinPart gives the runner the actions of a party. The caller closes the part.
-func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgradeact.Part, error) {
+func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgrade.Part, error) {
 	if err := plancmd.InferEtcd(j.Session, j.Plan); err != nil {
 		return nil, err
 	}
@@ -33,8 +32,8 @@ func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgradeact.Part
 	if err != nil {
 		return nil, err
 	}
-	site := &upgradeact.Site{
-		Control: setup.NewControl(j.Machine()), Access: access, Source: k.source,
+	site := &upgrade.Site{
+		Control: control.New(j.Machine()), Access: access, Source: k.source,
 		Backup: j.BackupNow, Say: j.Note, Output: j.Stderr,
 	}
 	return site.Join(j.Runner, j.Plan, party)

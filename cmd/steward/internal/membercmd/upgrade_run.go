@@ -13,11 +13,10 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership/upgrade"
-	upgradeact "etcd-steward/membership/upgrade/act"
 )
 
 type upgradeRunOptions struct {
-	source upgradeact.Source
+	source upgrade.Source
 	join   plancmd.JoinOptions
 }
 
@@ -38,7 +37,7 @@ After a crash, an error or Ctrl-C, the same command resumes; this machine rememb
 				"etcd program `FILE` that replaces the one of this machine's unit"),
 			command.String(&o.source.Image, "image", "`IMAGE` that replaces the one of this machine's static pod"),
 			command.String(&o.source.Command, "install-command",
-				"shell `COMMAND` that installs etcd $"+upgradeact.VersionVariable),
+				"shell `COMMAND` that installs etcd $"+upgrade.VersionVariable),
 			command.Bool(&o.source.Manual, "by-hand", "ask for the new etcd, although an earlier run had another flag"),
 			o.join.CodeFlag(),
 		},
@@ -83,7 +82,7 @@ func (o *upgradeRunOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // checkedSource returns the one source of the new etcd, in a form that a run in another directory can use.
-func (o *upgradeRunOptions) checkedSource(c *command.Call) (s upgradeact.Source, err error) {
+func (o *upgradeRunOptions) checkedSource(c *command.Call) (s upgrade.Source, err error) {
 	given := slices.DeleteFunc(
 		[]command.Variable{&o.source.Binary, &o.source.Image, &o.source.Command, &o.source.Manual},
 		func(flag command.Variable) bool { return !c.Given(flag) })

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )

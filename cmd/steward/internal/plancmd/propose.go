@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"

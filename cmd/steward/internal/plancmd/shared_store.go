@@ -3,8 +3,8 @@ package plancmd
 import (
 	"fmt"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -16,7 +16,7 @@ const NeedsSharedStore = "pass a --store that all machines share: s3://bucket/pr
 // SharingWarning returns the warning before a plan of several machines; "" for a bucket. Whether others have
 // mounted a directory cannot be seen from here.
 func SharingWarning(s *command.Session) string {
-	if ability.OfURL(s.Config.Store).Shared {
+	if store.AbilitiesOfURL(s.Config.Store).Shared {
 		return ""
 	}
 	return fmt.Sprintf("all machines of this plan must share the directory %s, as with NFS", s.Config.Store)

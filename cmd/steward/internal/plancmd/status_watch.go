@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/term/live"
@@ -67,14 +67,14 @@ func (a *Plans) statusFrame(s *plan.Status, away error) live.Frame {
 	}
 	statusPage(p, s, time.Now())
 	p.Line("")
-	frame := live.Frame{Title: screen.WatchTitle(time.Now(), watchEvery), Text: p.String()}
+	frame := live.Frame{Title: command.WatchTitle(time.Now(), watchEvery), Text: p.String()}
 	if s.Finished {
 		return frame
 	}
 	for _, f := range s.Failed() {
 		details := a.Page()
 		details.Line("          %s", f.Error)
-		screen.PrintNext(details, a.Complete(resumeAdvice(s, f.Party)).String())
+		command.PrintNextSteps(details, a.Complete(resumeAdvice(s, f.Party)).String())
 		frame.Items = append(frame.Items, live.Item{
 			Key: f.Name, Summary: term.Clean(fmt.Sprintf("FAILED  step %s on %s", f.Name, f.Host)),
 			Details: details.String(),

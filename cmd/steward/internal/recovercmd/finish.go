@@ -6,14 +6,14 @@ import (
 	"errors"
 	"slices"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
 
 func task(t local.Task) local.Step {
-	return local.Step{Order: incident.Order{Action: incident.Finish}, Task: t, Agreed: true}
+	return local.Step{Order: recovery.Order{Action: recovery.Finish}, Task: t, Agreed: true}
 }
 
 // finish does what a restore or a change of members would leave for a person.
@@ -57,13 +57,13 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 
 // askCodeEarly spares the person a question after minutes of work. A missing code never holds up etcd. A
 // master that joins another's plan is asked at the end, since that other master may replace the code.
-func (r *run) askCodeEarly(ctx context.Context, c incident.Choice) error {
+func (r *run) askCodeEarly(ctx context.Context, c recovery.Choice) error {
 	needsCode := func(m *master) bool {
 		f := m.facts
 		return f.Blank && f.Unfinished.NeedsCode && !slices.Contains(r.wishes.Gone, f.Self.Label())
 	}
-	begins := c.Action == incident.RestoreKit ||
-		(c.Action.Weight() >= incident.Rejoin.Weight() && c.Action != incident.Continue)
+	begins := c.Action == recovery.RestoreKit ||
+		(c.Action.Weight() >= recovery.Rejoin.Weight() && c.Action != recovery.Continue)
 	isSettled := r.hasAskedCode || r.options.newCode || r.secrets.joinCode != ""
 	if !begins || isSettled || !r.canDecide() || !slices.ContainsFunc(r.masters, needsCode) {
 		return nil

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
@@ -32,7 +32,7 @@ type master struct {
 	close func()
 	// lent are the S3 keys that it gets for every request, since it has none.
 	lent  local.Secrets
-	facts incident.Master
+	facts recovery.Master
 	// hostname is what the machine calls itself.
 	hostname string
 	manner   local.Manner
@@ -43,7 +43,7 @@ type master struct {
 }
 
 // Look returns what the machine knows with the card.
-func (m *master) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
+func (m *master) Look(ctx context.Context, secrets local.Secrets) (recovery.Master, error) {
 	secrets.Card, secrets.AzureSecret = m.card, m.azureSecret
 	return m.Worker.Look(ctx, secrets)
 }
@@ -136,7 +136,7 @@ func (r *run) disconnect() {
 }
 
 // look asks all masters at once. Those without S3 keys are asked again, with the daemon's.
-func (r *run) look(ctx context.Context) ([]incident.Master, error) {
+func (r *run) look(ctx context.Context) ([]recovery.Master, error) {
 	var g errgroup.Group
 	for _, m := range r.masters {
 		m.manner, m.card = r.manner(), cmp.Or(m.card, r.secrets.card)
@@ -147,7 +147,7 @@ func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []incident.Master
+	var all []recovery.Master
 	for _, m := range r.masters {
 		err = r.lendCard(ctx, m)
 		if err == nil && m.facts.Store.NeedsKeys && m.lent.Keys.ID == "" {

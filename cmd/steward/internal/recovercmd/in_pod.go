@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/pod"
@@ -35,7 +35,7 @@ func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.R
 		return command.Wanting(follow(member), "a recovery is under way")
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
-	r.wishes = incident.Wishes{Wiped: o.wiped, Use: o.use}
+	r.wishes = recovery.Wishes{Wiped: o.wiped, Use: o.use}
 	err := r.readPoint()
 	if err == nil && len(r.pointFlags) > 0 {
 		r.wishes.Point, err = r.locateInPod(ctx, member)
@@ -57,16 +57,16 @@ func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.R
 			c.Warn("no member is known by the name %q", name)
 		}
 		r.wishes = facts.Answered(r.wishes) // the next start must not depend on hearing them again
-		choice := incident.InPod(facts, r.wishes)
-		r.report.Masters, r.report.Choice = []incident.Master{facts.Master}, choice
+		choice := recovery.InPod(facts, r.wishes)
+		r.report.Masters, r.report.Choice = []recovery.Master{facts.Master}, choice
 		switch {
 		case c.Flags.DryRun:
 			return r.conclude(choice)
 		case choice.Action.Weight() > 0:
 			return r.request(ctx, member, choice)
-		case choice.Action == incident.AskSilent && r.canDecide():
+		case choice.Action == recovery.AskSilent && r.canDecide():
 			err = r.askSilent(ctx, choice)
-		case choice.Action == incident.AskHistory && r.canDecide():
+		case choice.Action == recovery.AskHistory && r.canDecide():
 			err = r.askHistory(ctx, choice)
 		default:
 			return r.conclude(choice)
@@ -113,9 +113,9 @@ func (r *run) consentInPod(ctx context.Context, member *pod.Running) error {
 }
 
 // request says all before it stops etcd, since this command ends with the container.
-func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choice) error {
+func (r *run) request(ctx context.Context, member *pod.Running, c recovery.Choice) error {
 	err := r.show(c, true)
-	if err == nil && (c.Action == incident.Restore || c.Action == incident.Rewind) {
+	if err == nil && (c.Action == recovery.Restore || c.Action == recovery.Rewind) {
 		err = r.consentInPod(ctx, member)
 	}
 	if err == nil {
@@ -124,7 +124,7 @@ func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choic
 	if err != nil {
 		return err
 	}
-	r.report.Steps = []incident.Choice{c}
+	r.report.Steps = []recovery.Choice{c}
 	err = r.Answer(r.report, func(p *term.Page) {
 		p.Line("The member does that as it starts; %s", follow(member))
 	})

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/move"
+	"etcd-steward/restore/install"
 )
 
 // takeCardFromConfig treats --config CARD as --card-file CARD, since this command installs the card.
@@ -35,18 +35,18 @@ func (o *options) takeCardFromConfig(c *command.Call) error {
 }
 
 // onlyMove returns the entry of a map that has one, and stands alone. The restore reports an invalid map.
-func (r *run) onlyMove() incident.Move {
+func (r *run) onlyMove() recovery.Move {
 	o := r.options
-	m, err := move.Parse(o.moves)
+	m, err := install.ParseAddressMap(o.moves)
 	if err != nil || len(o.moves) > 1 || r.Given(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file) {
-		return incident.Move{}
+		return recovery.Move{}
 	}
-	return incident.Move{Old: m.Members[0].Old, New: m.Members[0].New, Address: m.Members[0].IP}
+	return recovery.Move{Old: m.Members[0].Old, New: m.Members[0].New, Address: m.Members[0].IP}
 }
 
 // membersIn does not count the entries of other addresses. The restore reports an invalid map.
 func membersIn(entries []string) int {
-	m, err := move.Parse(entries)
+	m, err := install.ParseAddressMap(entries)
 	if err != nil {
 		return len(entries)
 	}
@@ -67,7 +67,7 @@ func (r *run) noteUnusedCard() {
 	}
 }
 
-func (r *run) askReplaced(ctx context.Context, c incident.Choice) error {
+func (r *run) askReplaced(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err != nil {
 		return err
@@ -79,17 +79,17 @@ func (r *run) askReplaced(ctx context.Context, c incident.Choice) error {
 	case len(c.Moves) == 1:
 		err = command.AskYes(ctx, r.Call, "Does "+c.On[0]+" take the place of "+term.Clean(chosen.Old)+" for good?")
 	default:
-		_, names := incident.MapFlags(c.Moves)
+		_, names := recovery.MapFlags(c.Moves)
 		var old string
 		old, err = r.askOne(ctx, "Whose place does "+c.On[0]+" take for good?", names)
 		chosen = c.Moves[max(0, slices.Index(names, old))]
 	}
-	r.wishes.Move, r.agreed = chosen, max(r.agreed, incident.Rejoin.Weight())
+	r.wishes.Move, r.agreed = chosen, max(r.agreed, recovery.Rejoin.Weight())
 	r.announced = c.Clears
 	return err
 }
 
-func (r *run) askPackaged(ctx context.Context, c incident.Choice) error {
+func (r *run) askPackaged(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
 		err = command.AskYes(ctx, r.Call, "Give up the keys of that etcd?")
@@ -99,26 +99,26 @@ func (r *run) askPackaged(ctx context.Context, c incident.Choice) error {
 }
 
 // clearsUnannounced reports whether a step stops an etcd that no question has named.
-func (r *run) clearsUnannounced(c incident.Choice) bool {
+func (r *run) clearsUnannounced(c recovery.Choice) bool {
 	isNew := func(host string) bool { return !slices.Contains(r.announced, host) }
 	return slices.ContainsFunc(c.Clears, isNew)
 }
 
-func (r *run) kitFlags(c incident.Choice) []string {
+func (r *run) kitFlags(c recovery.Choice) []string {
 	flags := r.Repeat(&r.options.caKeys)
-	if c.Action == incident.RestoreKit && len(c.Moves) > 0 {
+	if c.Action == recovery.RestoreKit && len(c.Moves) > 0 {
 		flags = append(flags, "--map", c.Moves[0].String(), local.OthersStay)
 	}
 	return flags
 }
 
 // checkNewMachine tries the node kit of a step before anything changes. It reports whether there is none.
-func (r *run) checkNewMachine(ctx context.Context, c incident.Choice) (noKit bool, _ error) {
+func (r *run) checkNewMachine(ctx context.Context, c recovery.Choice) (noKit bool, _ error) {
 	step := task(local.CheckKit)
 	step.KitFlags = r.kitFlags(c)
-	isPlanning := c.Action == incident.Restore || c.Action == incident.Rewind
+	isPlanning := c.Action == recovery.Restore || c.Action == recovery.Rewind
 	switch i := slices.Index(r.pointFlags, "--map"); {
-	case c.Action == incident.RestoreKit && len(c.Moves)+len(c.Clears) > 0:
+	case c.Action == recovery.RestoreKit && len(c.Moves)+len(c.Clears) > 0:
 	case !isPlanning || !slices.Contains(c.Clears, c.On[0]):
 		return false, nil
 	case i >= 0:
@@ -146,9 +146,9 @@ func (r *run) withCard(next hint.Command) hint.Command {
 }
 
 // prepareMachines writes the card and stops a package's etcd, where a step needs that.
-func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
+func (r *run) prepareMachines(ctx context.Context, c recovery.Choice) error {
 	on := r.named(c.On)
-	if c.Action.Weight() == incident.Restore.Weight() {
+	if c.Action.Weight() == recovery.Restore.Weight() {
 		on = r.masters
 	}
 	needsNone := func(m *master) bool {
@@ -156,8 +156,8 @@ func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
 		isGone := slices.Contains(gone, m.name) || slices.Contains(gone, m.facts.Self.Label())
 		return !m.facts.CardUnwritten || (isGone && !slices.Contains(c.On, m.name))
 	}
-	isRepair := c.Action.Weight() == incident.Start.Weight()
-	if !isRepair || c.Action == incident.RestoreKit || c.Action == incident.Finish {
+	isRepair := c.Action.Weight() == recovery.Start.Weight()
+	if !isRepair || c.Action == recovery.RestoreKit || c.Action == recovery.Finish {
 		if err := r.writeCard(ctx, slices.DeleteFunc(slices.Clone(on), needsNone)); err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
 
 func (r *run) writeCard(ctx context.Context, on []*master) (err error) {
 	for _, m := range on {
-		step := local.Step{Order: incident.Order{Action: incident.ApplyCard}, Agreed: true, Card: m.card}
+		step := local.Step{Order: recovery.Order{Action: recovery.ApplyCard}, Agreed: true, Card: m.card}
 		if _, err = m.Do(ctx, step, m.lent, ignorePlan); err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (r *run) writeCard(ctx context.Context, on []*master) (err error) {
 }
 
 // clientsTask returns the task that follows from a member's new address; "" if the address stays.
-func clientsTask(c incident.Choice) string {
+func clientsTask(c recovery.Choice) string {
 	if !c.NewAddress {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
@@ -23,7 +23,7 @@ func TestMembersIn(t *testing.T) {
 
 type recordingWorker struct {
 	remote.Worker
-	actions []incident.Action
+	actions []recovery.Action
 	tasks   []local.Task
 	secrets local.Secrets
 }
@@ -39,16 +39,16 @@ func (w *recordingWorker) Do(_ context.Context, step local.Step, secrets local.S
 func TestGoneMasterGetsNoCard(t *testing.T) {
 	t.Parallel()
 	staying, gone := &recordingWorker{}, &recordingWorker{}
-	unconfigured := incident.Master{CardUnwritten: true}
-	r := &run{wishes: incident.Wishes{Gone: []string{"m2"}}, masters: []*master{
+	unconfigured := recovery.Master{CardUnwritten: true}
+	r := &run{wishes: recovery.Wishes{Gone: []string{"m2"}}, masters: []*master{
 		{Worker: staying, name: "m1", facts: unconfigured},
 		{Worker: gone, name: "m2", facts: unconfigured},
 	}}
-	restore := incident.Choice{Order: incident.Order{Action: incident.Restore}, On: []string{"m1"}}
+	restore := recovery.Choice{Order: recovery.Order{Action: recovery.Restore}, On: []string{"m1"}}
 	if err := r.prepareMachines(t.Context(), restore); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(staying.actions, []incident.Action{incident.ApplyCard}) || len(gone.actions) > 0 {
+	if !slices.Equal(staying.actions, []recovery.Action{recovery.ApplyCard}) || len(gone.actions) > 0 {
 		t.Errorf("m1 got %v and m2 got %v, want the card on m1 alone", staying.actions, gone.actions)
 	}
 }
@@ -68,7 +68,7 @@ func TestLaterMasterGetsTheNewCode(t *testing.T) {
 // A lateWorker is on a master whose store gets its first roster between the look and the setup.
 type lateWorker struct{ recordingWorker }
 
-func (w *lateWorker) Look(context.Context, local.Secrets) (m incident.Master, _ error) {
+func (w *lateWorker) Look(context.Context, local.Secrets) (m recovery.Master, _ error) {
 	m.Unfinished.DaemonDown, m.Unfinished.NeedsCode = true, true
 	return m, nil
 }

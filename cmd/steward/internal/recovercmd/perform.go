@@ -10,27 +10,27 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/hint"
 )
 
-func (r *run) perform(ctx context.Context, c incident.Choice) error {
+func (r *run) perform(ctx context.Context, c recovery.Choice) error {
 	step := local.Step{
 		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, PointFlags: r.pointFlags,
 		KitFlags: r.kitFlags(c), File: r.options.file, Leave: clientsTask(c),
 	}
 	on := r.named(c.On)
-	r.mayBeStopped = r.mayBeStopped || c.Action == incident.Stop
+	r.mayBeStopped = r.mayBeStopped || c.Action == recovery.Stop
 	switch {
-	case c.Action == incident.Finish:
+	case c.Action == recovery.Finish:
 		return r.finish(ctx, on)
 	case c.Action.IsRestore():
 		return r.restore(ctx, step, on)
-	case c.Action == incident.ApplyCard:
+	case c.Action == recovery.ApplyCard:
 		return r.writeCard(ctx, on)
-	case c.Action == incident.RestoreKit:
+	case c.Action == recovery.RestoreKit:
 		_, err := r.withKit(ctx, step, on[0])
 		return err
 	}
@@ -60,8 +60,8 @@ func (r *run) withPlanCode(s local.Secrets) local.Secrets {
 
 // checkFirst finds what would make a restore fail after etcd was stopped for it: a wrong secret, and a node
 // kit or a program that an empty machine lacks. The plan checks the rest before it stops anything.
-func (r *run) checkFirst(ctx context.Context, c incident.Choice) error {
-	if c.Action != incident.Stop && c.Action != incident.Survive {
+func (r *run) checkFirst(ctx context.Context, c recovery.Choice) error {
+	if c.Action != recovery.Stop && c.Action != recovery.Survive {
 		return nil
 	}
 	first := r.named(c.On)[0]
@@ -126,7 +126,7 @@ func (r *run) joinLate(ctx context.Context, step local.Step, m *master) error {
 func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err error) {
 	first := on[0]
 	switch {
-	case step.Action != incident.Continue:
+	case step.Action != recovery.Continue:
 		var reading local.Secrets
 		reading, err = r.readingSecrets(ctx, first)
 		if err == nil {
@@ -179,7 +179,7 @@ func (r *run) follow(ctx context.Context, leading local.Step, m *master, p comma
 		return err
 	}
 	step := local.Step{Agreed: true, KitFlags: leading.KitFlags}
-	step.Action, step.Plan = incident.Continue, p.ID
+	step.Action, step.Plan = recovery.Continue, p.ID
 	secrets := m.lent
 	secrets.PlanCode = p.Code
 	_, err = m.Do(ctx, step, secrets, ignorePlan)

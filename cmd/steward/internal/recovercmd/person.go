@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -63,10 +63,10 @@ func (p *person) Password(ctx context.Context, host string, again bool) (_ strin
 }
 
 // asker returns nil for an action that is no decision of a person.
-func (r *run) asker(a incident.Action) func(context.Context, incident.Choice) error {
-	return map[incident.Action]func(context.Context, incident.Choice) error{
-		incident.AskSilent: r.askSilent, incident.AskHistory: r.askHistory, incident.AskPlan: r.askPlan,
-		incident.AskMap: r.askMap, incident.AskReplaced: r.askReplaced, incident.AskPackaged: r.askPackaged,
+func (r *run) asker(a recovery.Action) func(context.Context, recovery.Choice) error {
+	return map[recovery.Action]func(context.Context, recovery.Choice) error{
+		recovery.AskSilent: r.askSilent, recovery.AskHistory: r.askHistory, recovery.AskPlan: r.askPlan,
+		recovery.AskMap: r.askMap, recovery.AskReplaced: r.askReplaced, recovery.AskPackaged: r.askPackaged,
 	}[a]
 }
 
@@ -88,7 +88,7 @@ func (r *run) askOne(ctx context.Context, question string, words []string) (stri
 }
 
 // askSilent asks about each master, since they can have different fates.
-func (r *run) askSilent(ctx context.Context, c incident.Choice) error {
+func (r *run) askSilent(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (r *run) askSilent(ctx context.Context, c incident.Choice) error {
 	return nil
 }
 
-func (r *run) askHistory(ctx context.Context, c incident.Choice) error {
+func (r *run) askHistory(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err != nil {
 		return err
@@ -122,26 +122,26 @@ func (r *run) askHistory(ctx context.Context, c incident.Choice) error {
 	return err
 }
 
-func (r *run) askPlan(ctx context.Context, c incident.Choice) error {
+func (r *run) askPlan(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
 		err = command.AskYes(ctx, r.Call, "Continue the plan, and discard those writes?")
 	}
 	r.wishes.Reconfirmed = true
-	r.agreed = incident.Continue.Weight()
+	r.agreed = recovery.Continue.Weight()
 	return withAdvice(err, r.Complete(c.Next))
 }
 
-func (r *run) askMap(ctx context.Context, c incident.Choice) error {
+func (r *run) askMap(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
 		err = command.AskYes(ctx, r.Call, "Are the old masters lost for good, and is this map right?")
 	}
-	entries, gone := incident.MapFlags(c.Moves)
+	entries, gone := recovery.MapFlags(c.Moves)
 	flag := []string{"--map", strings.Join(entries, ",")}
 	// The plan must still show what an earlier restore point loses.
 	r.hasProposedMap = r.wishes.Point == ""
-	r.agreed, r.announced = incident.Rewind.Weight(), c.Clears
+	r.agreed, r.announced = recovery.Rewind.Weight(), c.Clears
 	r.wishes.Mapped, r.wishes.MapSize = true, len(entries)
 	r.wishes.Point = strings.TrimSpace(r.wishes.Point + " " + strings.Join(flag, " "))
 	r.pointFlags = slices.Concat(r.pointFlags, flag, []string{"--gone", strings.Join(gone, ",")})
@@ -157,14 +157,14 @@ func withAdvice(err error, advice hint.Text) error {
 
 // mayAskLogin reports whether etcd wants a login, or has refused the one that the person has typed. A
 // password is no decision, so --yes does not keep it from being asked for.
-func (r *run) mayAskLogin(c incident.Choice, facts []incident.Master) bool {
-	isRefused := func(m incident.Master) bool { return m.Login != nil }
-	isMistyped := r.logins > 0 && c.Action == incident.Refuse && slices.ContainsFunc(facts, isRefused)
-	return r.Interactive() && r.logins < command.CodeTries && (c.Action == incident.AskLogin || isMistyped)
+func (r *run) mayAskLogin(c recovery.Choice, facts []recovery.Master) bool {
+	isRefused := func(m recovery.Master) bool { return m.Login != nil }
+	isMistyped := r.logins > 0 && c.Action == recovery.Refuse && slices.ContainsFunc(facts, isRefused)
+	return r.Interactive() && r.logins < command.CodeTries && (c.Action == recovery.AskLogin || isMistyped)
 }
 
 // askLogin gives the masters a login for the rest of this run.
-func (r *run) askLogin(ctx context.Context, c incident.Choice) error {
+func (r *run) askLogin(ctx context.Context, c recovery.Choice) error {
 	r.logins++
 	r.Note("%s", c.Found)
 	user, err := r.person.ask(ctx, term.Ask, "etcd user with the role root [root]")

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/controlplane"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/term"
 )
@@ -16,14 +16,14 @@ import (
 // A program is a part of Kubernetes' control plane on one master.
 type program struct {
 	Host string `json:"host"`
-	controlplane.Program
+	diagnosis.ProgramResult
 }
 
 // checkPrograms looks at the control plane of each master that has one.
 func (r *run) checkPrograms(ctx context.Context) error {
 	step := task(local.CheckControlPlane)
 	step.IsRepaired = len(r.report.Steps) > 0
-	found := make([][]controlplane.Program, len(r.masters))
+	found := make([][]diagnosis.ProgramResult, len(r.masters))
 	var wg sync.WaitGroup
 	for i, m := range r.masters {
 		if !m.facts.HasControlPlane || slices.Contains(r.wishes.Gone, m.facts.Self.Label()) {
@@ -33,8 +33,8 @@ func (r *run) checkPrograms(ctx context.Context) error {
 			out, err := m.Do(ctx, step, m.lent, ignorePlan)
 			found[i] = out.Programs
 			if err != nil {
-				cause := &incident.Cause{Text: err.Error()}
-				found[i] = []controlplane.Program{{Name: "the control plane", State: controlplane.Unseen, Cause: cause}}
+				cause := &recovery.Cause{Text: err.Error()}
+				found[i] = []diagnosis.ProgramResult{{Name: "the control plane", State: diagnosis.ProgramUnseen, Cause: cause}}
 			}
 		})
 	}
@@ -48,9 +48,9 @@ func (r *run) checkPrograms(ctx context.Context) error {
 }
 
 // failing returns the programs that do not work, and why.
-func (rep *report) failing() (names []string, causes []incident.Cause) {
+func (rep *report) failing() (names []string, causes []recovery.Cause) {
 	for _, p := range rep.ControlPlane {
-		if p.State != controlplane.Fails || p.Cause == nil {
+		if p.State != diagnosis.ProgramFails || p.Cause == nil {
 			continue
 		}
 		cause := *p.Cause
@@ -64,11 +64,11 @@ func (rep *report) failing() (names []string, causes []incident.Cause) {
 }
 
 // withPrograms takes the word "whole" back if the control plane does not work.
-func (rep *report) withPrograms(c incident.Choice) incident.Choice {
+func (rep *report) withPrograms(c recovery.Choice) recovery.Choice {
 	names, causes := rep.failing()
 	if len(names) > 0 {
 		c.Found = fmt.Sprintf("Kubernetes does not work fully: %s fails. etcd is sound, and must not be restored: %s",
-			strings.Join(names, " and "), strings.TrimPrefix(c.Found, incident.WholeCluster))
+			strings.Join(names, " and "), strings.TrimPrefix(c.Found, recovery.WholeCluster))
 		c.Causes = append(causes, c.Causes...)
 	}
 	return c
@@ -77,7 +77,7 @@ func (rep *report) withPrograms(c incident.Choice) incident.Choice {
 // printUnseen names the programs that could not be looked at, by host and reason.
 func (rep *report) printUnseen(p *term.Page) {
 	unseen := slices.DeleteFunc(slices.Clone(rep.ControlPlane), func(p program) bool {
-		return p.State != controlplane.Unseen || p.Cause == nil
+		return p.State != diagnosis.ProgramUnseen || p.Cause == nil
 	})
 	for len(unseen) > 0 {
 		first, names := unseen[0], []string{}

@@ -1,5 +1,3 @@
-// Package recovercmd has `steward recover`. It looks at the masters that it reaches, lets package incident
-// choose a step, asks the person what only they can know, has the step taken, and looks again.
 package recovercmd
 
 import (
@@ -11,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
@@ -164,7 +162,7 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 		return o.recoverPod(ctx, c, started)
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
-	r.wishes = incident.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
+	r.wishes = recovery.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
 	r.wishes.MapSize = membersIn(o.moves)
 	r.wishes.Insists = o.use != ""
 	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")

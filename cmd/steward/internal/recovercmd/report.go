@@ -7,14 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/health"
 )
 
 // report is the answer of `steward recover`.
@@ -22,10 +21,10 @@ type report struct {
 	Whole  bool `json:"whole"`
 	DryRun bool `json:"dry_run,omitempty"`
 	// Choice is the next step, or why there is none. Masters are the facts that it follows from.
-	Choice  incident.Choice   `json:"choice"`
-	Masters []incident.Master `json:"masters"`
+	Choice  recovery.Choice   `json:"choice"`
+	Masters []recovery.Master `json:"masters"`
 	// Steps are those that this run has taken.
-	Steps      []incident.Choice `json:"steps,omitempty"`
+	Steps      []recovery.Choice `json:"steps,omitempty"`
 	Reconciled bool              `json:"kubernetes_reconciled,omitempty"`
 	// ControlPlane is set if etcd is whole, and a master has manifests of Kubernetes.
 	ControlPlane []program `json:"control_plane,omitempty"`
@@ -40,7 +39,7 @@ type report struct {
 	Card     string `json:"recovery_card,omitempty"`
 
 	keptShown bool
-	// restored is [incident.Choice.Restored].
+	// restored is [recovery.Choice.Restored].
 	restored hint.Text
 	// lostHosts are the machines that NewHosts replace, until their keys are revoked. checked is
 	// [local.Outcome.Checked].
@@ -49,20 +48,20 @@ type report struct {
 }
 
 // last returns the zero value before the first step.
-func (rep *report) last() incident.Choice {
+func (rep *report) last() recovery.Choice {
 	if len(rep.Steps) == 0 {
-		return incident.Choice{}
+		return recovery.Choice{}
 	}
 	return rep.Steps[len(rep.Steps)-1]
 }
 
 // isNewLoss reports whether a step loses something that no agreement to a lighter or equal step has named.
-func (rep *report) isNewLoss(c incident.Choice) bool {
-	return (c.Action == incident.FreeSpace && c.Loses != "") || (c.LosesV2Keys && !rep.hasLostV2Keys())
+func (rep *report) isNewLoss(c recovery.Choice) bool {
+	return (c.Action == recovery.FreeSpace && c.Loses != "") || (c.LosesV2Keys && !rep.hasLostV2Keys())
 }
 
 func (rep *report) hasLostV2Keys() bool {
-	return slices.ContainsFunc(rep.Steps, func(c incident.Choice) bool { return c.LosesV2Keys })
+	return slices.ContainsFunc(rep.Steps, func(c recovery.Choice) bool { return c.LosesV2Keys })
 }
 
 // leave adds a master's checklist, unless another one has had the same.
@@ -73,7 +72,7 @@ func (rep *report) leave(tasks string) {
 }
 
 // show prints a step or a question. The first one that needs an answer also lists the data that exists.
-func (r *run) show(c incident.Choice, asks bool) error {
+func (r *run) show(c recovery.Choice, asks bool) error {
 	withData := asks && !r.shown
 	r.shown = r.shown || withData
 	return r.Preview(func(p *term.Page) {
@@ -84,7 +83,7 @@ func (r *run) show(c incident.Choice, asks bool) error {
 	})
 }
 
-func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
+func (rep *report) printChoice(p *term.Page, c recovery.Choice, withData bool) {
 	p.Line("%s", c.Found)
 	if withData {
 		p.Line("")
@@ -94,7 +93,7 @@ func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
 		p.Line("")
 	}
 	printCauses(p, c.Causes)
-	if c.Action == incident.AskSilent {
+	if c.Action == recovery.AskSilent {
 		p.Line("intact  its disk still has etcd's data; nothing is restored without it")
 		p.Line("wiped   its data is lost or damaged, and it takes part; a new machine will do")
 		p.Line("gone    it stays off for good, or until it is empty; go on without it")
@@ -124,11 +123,11 @@ func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
 }
 
 // printCauses says why members do not work. Masters that share a cause share its lines.
-func printCauses(p *term.Page, causes []incident.Cause) {
+func printCauses(p *term.Page, causes []recovery.Cause) {
 	for len(causes) > 0 {
 		c := causes[0]
 		var hosts []string
-		causes = slices.DeleteFunc(slices.Clone(causes), func(other incident.Cause) bool {
+		causes = slices.DeleteFunc(slices.Clone(causes), func(other recovery.Cause) bool {
 			isSame := other.Text == c.Text && other.Output == c.Output && other.File == c.File
 			if isSame {
 				hosts = append(hosts, other.Host)
@@ -139,7 +138,7 @@ func printCauses(p *term.Page, causes []incident.Cause) {
 			"Cause", "on " + strings.Join(hosts, ", ") + ", " + c.Text, "Output", c.Output, "File", c.File,
 			"Likely", c.Likely,
 		}
-		for pair := range slices.Chunk(append(fields, screen.Repeated("Remedy", c.Remedy)...), 2) {
+		for pair := range slices.Chunk(append(fields, command.RepeatedFields("Remedy", c.Remedy)...), 2) {
 			if pair[1] != "" {
 				p.Line("%-10s%s", strings.TrimPrefix(pair[0]+":", ":"), pair[1])
 			}
@@ -151,26 +150,26 @@ func printCauses(p *term.Page, causes []incident.Cause) {
 }
 
 // printData lists the running members, the disks and the store.
-func printData(p *term.Page, masters []incident.Master) {
-	sides, store := incident.Known(masters)
+func printData(p *term.Page, masters []recovery.Master) {
+	sides, store := recovery.Known(masters)
 	for _, s := range sides {
 		p.Line("Running:  %s", s.Describe())
 	}
 	for _, m := range masters {
 		d := m.Disk
 		switch {
-		case d.State == incident.NotChecked:
+		case d.State == recovery.NotChecked:
 			p.Line("Disk:     %s on %s was not checked: %s", cmp.Or(d.Dir, "the data"), m.Host, d.Unchecked)
-		case m.Packaged != nil && m.Packaged.State != incident.NoData:
+		case m.Packaged != nil && m.Packaged.State != recovery.NoData:
 			p.Line("Disk:     %s has only %s, of an etcd without settings", m.Host, m.Packaged.Dir)
 		case m.Blank:
 			p.Line("Disk:     %s is an empty machine", m.Host)
-		case d.Revision > 0 && d.State != incident.Damaged:
+		case d.Revision > 0 && d.State != recovery.Damaged:
 			p.Line("Disk:     %s on %s is %s, at revision %d", cmp.Or(d.Dir, "the data"), m.Host, d.State, d.Revision)
 		case d.Dir != "":
 			p.Line("Disk:     %s on %s is %s", d.Dir, m.Host, d.State)
 		}
-		if d.State != incident.NotChecked && d.Unchecked != "" {
+		if d.State != recovery.NotChecked && d.Unchecked != "" {
 			p.Line("          but %s", d.Unchecked)
 		}
 	}
@@ -232,17 +231,17 @@ func (rep *report) printLeft(p *term.Page) {
 }
 
 // conclude prints the result, and returns the exit code.
-func (r *run) conclude(c incident.Choice) error {
+func (r *run) conclude(c recovery.Choice) error {
 	rep := &r.report
 	rep.DryRun = r.Flags.DryRun
 	failing, _ := rep.failing()
-	rep.Whole = c.Action == incident.Nothing && r.unverified == nil && len(failing) == 0
+	rep.Whole = c.Action == recovery.Nothing && r.unverified == nil && len(failing) == 0
 	c = rep.withPrograms(c)
 	rep.Choice.Found, rep.Choice.Causes = c.Found, c.Causes
-	if c.Action == incident.AskHistory {
+	if c.Action == recovery.AskHistory {
 		c.Next = useHints(c)
 	}
-	if c.Action == incident.Elsewhere && r.wishes.Restored { // it would contradict the hint's --gone
+	if c.Action == recovery.Elsewhere && r.wishes.Restored { // it would contradict the hint's --gone
 		r.options.wiped = nil
 	}
 	rep.Choice.Next = r.Complete(c.Next)
@@ -256,7 +255,7 @@ func (r *run) conclude(c incident.Choice) error {
 		if !rep.restored.IsZero() {
 			p.Line("%s", rep.restored)
 		}
-		rep.printChoice(p, c, !r.shown && (c.Action != incident.Nothing || rep.DryRun))
+		rep.printChoice(p, c, !r.shown && (c.Action != recovery.Nothing || rep.DryRun))
 		rep.printChecks(p, c)
 		if rep.hasLostV2Keys() {
 			p.Line("The keys of the v2 API are only in the old data directory. Keep it until you have moved them.")
@@ -266,13 +265,13 @@ func (r *run) conclude(c incident.Choice) error {
 	switch {
 	case err != nil:
 		return err
-	case c.Action == incident.Elsewhere:
+	case c.Action == recovery.Elsewhere:
 		return command.Wanting(c.Next, "the cluster is not whole yet")
 	case len(c.ByHand) > 0 && !slices.ContainsFunc(rep.Masters, isK0s):
 		return fail.Refused(command.Answered(errors.New("only a person can take these steps")), c.Next)
 	case len(c.ByHand) > 0:
 		return fail.Refused(command.Answered(errors.New("steward does not stop or start k0s")), c.Next)
-	case c.Action == incident.Refuse:
+	case c.Action == recovery.Refuse:
 		return fail.Refused(command.Answered(errors.New("the next step is up to you")), c.Next)
 	case c.Action.IsQuestion():
 		return fail.Refused(command.Answered(errors.New("only a person can answer this")), c.Next)
@@ -288,9 +287,9 @@ func (r *run) conclude(c incident.Choice) error {
 	return nil
 }
 
-func isK0s(m incident.Master) bool { return m.Controller != nil }
+func isK0s(m recovery.Master) bool { return m.Controller != nil }
 
-func useHints(c incident.Choice) hint.Text {
+func useHints(c recovery.Choice) hint.Text {
 	var all []hint.Text
 	for _, h := range c.Histories {
 		all = append(all, hint.F("{steward recover --use %s}", h.Use))
@@ -299,8 +298,8 @@ func useHints(c incident.Choice) hint.Text {
 }
 
 // printChecks says what "whole" covers, and what it does not.
-func (rep *report) printChecks(p *term.Page, c incident.Choice) {
-	if c.Action != incident.Nothing {
+func (rep *report) printChecks(p *term.Page, c recovery.Choice) {
+	if c.Action != recovery.Nothing {
 		return
 	}
 	if len(rep.Unreached) > 0 {
@@ -316,7 +315,7 @@ func (rep *report) printChecks(p *term.Page, c incident.Choice) {
 	var kinds []string
 	for _, m := range rep.Masters {
 		for _, f := range m.Findings {
-			isShown := f.Kind == "slow-fsync" && len(c.Causes) > 0 && c.Causes[0].ID == incident.SlowDisk
+			isShown := f.Kind == "slow-fsync" && len(c.Causes) > 0 && c.Causes[0].ID == recovery.SlowDisk
 			if f.Severity == health.Warning && !isShown && !slices.Contains(kinds, string(f.Kind)) {
 				kinds = append(kinds, string(f.Kind))
 			}

@@ -3,19 +3,19 @@ package recovercmd
 import (
 	"testing"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/term"
 )
 
 func TestPrintCauses(t *testing.T) {
-	flag := incident.Cause{Text: "etcd refuses a flag", Output: "-x\x1b[2J", Remedy: []string{"remove it", "start it"}}
-	var causes []incident.Cause
+	flag := recovery.Cause{Text: "etcd refuses a flag", Output: "-x\x1b[2J", Remedy: []string{"remove it", "start it"}}
+	var causes []recovery.Cause
 	for _, host := range []string{"m1", "m2"} {
 		flag.Host = host
 		causes = append(causes, flag)
 	}
 	var p term.Page
-	printCauses(&p, append(causes, incident.Cause{Host: "m3", Text: "the disk is full"}))
+	printCauses(&p, append(causes, recovery.Cause{Host: "m3", Text: "the disk is full"}))
 	want := "Cause:    on m1, m2, etcd refuses a flag\n" +
 		"Output:   " + term.Clean(flag.Output) + "\n" +
 		"Remedy:   remove it\n" +

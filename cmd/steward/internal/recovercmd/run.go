@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
@@ -27,7 +27,7 @@ type run struct {
 	at         point.Point
 	pointFlags []string
 	masters    []*master
-	wishes     incident.Wishes
+	wishes     recovery.Wishes
 	secrets    secrets
 
 	// agreed is the weight of the heaviest step that the person has agreed to.
@@ -75,7 +75,7 @@ func (r *run) makeWhole(ctx context.Context) error {
 		if !c.Restored.IsZero() && r.report.restored.IsZero() {
 			r.report.restored = r.Complete(c.Restored)
 		}
-		if c.Action == incident.Nothing && r.unverified == nil {
+		if c.Action == recovery.Nothing && r.unverified == nil {
 			err = r.checkPrograms(ctx)
 		}
 		switch {
@@ -101,23 +101,23 @@ func (r *run) makeWhole(ctx context.Context) error {
 }
 
 // choose has the store probed only before a restore, since a probe writes.
-func (r *run) choose(ctx context.Context, facts []incident.Master) incident.Choice {
-	c := incident.Choose(facts, r.wishes)
-	isPlanned := c.Action.Weight() == incident.Restore.Weight() && c.Action != incident.Continue
-	if (!isPlanned && c.Action != incident.AskMap) || r.wishes.NoLock {
+func (r *run) choose(ctx context.Context, facts []recovery.Master) recovery.Choice {
+	c := recovery.Choose(facts, r.wishes)
+	isPlanned := c.Action.Weight() == recovery.Restore.Weight() && c.Action != recovery.Continue
+	if (!isPlanned && c.Action != recovery.AskMap) || r.wishes.NoLock {
 		return c
 	}
 	m := append(r.named(c.On), r.masters...)[0]
 	out, _ := m.Do(ctx, task(local.ProbeLock), m.lent, ignorePlan) // the restore's plan checks again
 	r.wishes.NoLock = out.NoLock
-	return incident.Choose(facts, r.wishes)
+	return recovery.Choose(facts, r.wishes)
 }
 
 // warnOfUnused names answers that mean nothing here. They are no error: a script that has removed a master
 // repeats its --gone.
-func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
+func (r *run) warnOfUnused(facts []recovery.Master, c recovery.Choice) {
 	var known []string
-	for _, v := range incident.Voters(facts) {
+	for _, v := range recovery.Voters(facts) {
 		known = append(known, v.Label())
 	}
 	expected := slices.Clone(known)
@@ -138,7 +138,7 @@ func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
 		}
 		*names = slices.DeleteFunc(slices.Clone(*names), isUnused) // hints repeat the flags
 	}
-	if r.options.use != "" && c.Action == incident.AskHistory {
+	if r.options.use != "" && c.Action == recovery.AskHistory {
 		r.Warn("no history is named %q", r.options.use)
 	}
 }
@@ -146,7 +146,7 @@ func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
 // canDecide reports whether a person is there for the questions that --yes does not answer.
 func (r *run) canDecide() bool { return r.Interactive() && !r.Flags.Yes }
 
-func (r *run) isPatient(c incident.Choice) bool {
+func (r *run) isPatient(c recovery.Choice) bool {
 	if c.Patience == 0 {
 		r.waitingSince = time.Time{}
 		return false
@@ -160,13 +160,13 @@ func (r *run) isPatient(c incident.Choice) bool {
 
 // take has a step taken. It refuses to take one twice, so a run always ends. Only an adoption is repeated,
 // once after each other step.
-func (r *run) take(ctx context.Context, c incident.Choice) error {
-	isSame := func(taken incident.Choice) bool {
+func (r *run) take(ctx context.Context, c recovery.Choice) error {
+	isSame := func(taken recovery.Choice) bool {
 		isSameOrder := taken.Action == c.Action && taken.Member == c.Member && taken.Use == c.Use
 		return isSameOrder && slices.Equal(taken.On, c.On)
 	}
 	earlier := r.report.Steps
-	if c.Action == incident.Adopt {
+	if c.Action == recovery.Adopt {
 		earlier = earlier[max(0, len(earlier)-1):]
 	}
 	if slices.ContainsFunc(earlier, isSame) {
@@ -185,7 +185,7 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 		return err
 	}
 	for _, host := range c.On {
-		r.wishes.Tried = append(r.wishes.Tried, incident.Attempt{Action: c.Action, Host: host})
+		r.wishes.Tried = append(r.wishes.Tried, recovery.Attempt{Action: c.Action, Host: host})
 	}
 	noKit, err := r.checkNewMachine(ctx, c)
 	if noKit || err != nil {
@@ -205,7 +205,7 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	// Only the restored data tells a new machine that etcd has a password. The trial comes before any plan.
 	if errors.Is(err, datadir.ErrLogin) && r.Interactive() && r.logins < command.CodeTries {
 		r.report.Steps = r.report.Steps[:len(r.report.Steps)-1]
-		return r.askLogin(ctx, incident.Choice{Found: err.Error()})
+		return r.askLogin(ctx, recovery.Choice{Found: err.Error()})
 	}
 	if err != nil && ctx.Err() == nil && hasOtherWay(c, err) {
 		r.Note("%v", err)
@@ -216,7 +216,7 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 }
 
 // remember keeps the voters that are expected back on each master, for the runs that follow.
-func (r *run) remember(ctx context.Context, c incident.Choice) {
+func (r *run) remember(ctx context.Context, c recovery.Choice) {
 	r.wishes.Former = c.Former
 	step := task(local.NoteFormer)
 	step.Members = c.Former
@@ -232,9 +232,9 @@ func (r *run) remember(ctx context.Context, c incident.Choice) {
 }
 
 // preview ends a run that changes nothing. The restore point that the person has named must exist.
-func (r *run) preview(ctx context.Context, c incident.Choice) error {
+func (r *run) preview(ctx context.Context, c recovery.Choice) error {
 	isByHand := len(c.ByHand) > 0 && r.wishes.Point != ""
-	if (c.Action != incident.Rewind && !isByHand) || r.options.file != "" {
+	if (c.Action != recovery.Rewind && !isByHand) || r.options.file != "" {
 		return r.conclude(c)
 	}
 	m, step := append(r.named(c.On), r.masters...)[0], task(local.FindPoint)
@@ -263,22 +263,22 @@ func (r *run) preview(ctx context.Context, c incident.Choice) error {
 }
 
 // hasOtherWay reports whether package incident knows what to do after a step has failed in this way.
-func hasOtherWay(c incident.Choice, err error) bool {
+func hasOtherWay(c recovery.Choice, err error) bool {
 	hasFound := fail.ExitCode(err) == fail.Wanting
-	showsSalvage := c.Action == incident.Survive && c.Use == "" && hasFound
-	leavesOthers := c.Action == incident.Renew && hasFound
-	return showsSalvage || leavesOthers || c.Action == incident.Start
+	showsSalvage := c.Action == recovery.Survive && c.Use == "" && hasFound
+	leavesOthers := c.Action == recovery.Renew && hasFound
+	return showsSalvage || leavesOthers || c.Action == recovery.Start
 }
 
 // asksItself reports whether only the step's own command can say what it loses: it must read the backup, or
 // authenticate another master's plan.
-func (r *run) asksItself(c incident.Choice) bool {
-	isJoining := c.Action == incident.Continue || c.Action == incident.Resume
-	return (c.Action == incident.Rewind && !r.hasProposedMap) || (isJoining && len(r.options.hosts) == 0)
+func (r *run) asksItself(c recovery.Choice) bool {
+	isJoining := c.Action == recovery.Continue || c.Action == recovery.Resume
+	return (c.Action == recovery.Rewind && !r.hasProposedMap) || (isJoining && len(r.options.hosts) == 0)
 }
 
 // agree shows a step. It asks unless the person has agreed to one that can cost as much.
-func (r *run) agree(ctx context.Context, c incident.Choice) error {
+func (r *run) agree(ctx context.Context, c recovery.Choice) error {
 	weight := c.Action.Weight()
 	isClearing := r.clearsUnannounced(c)
 	isCovered := weight <= r.agreed && !r.report.isNewLoss(c) && !isClearing
@@ -289,8 +289,8 @@ func (r *run) agree(ctx context.Context, c incident.Choice) error {
 	if err != nil || isCovered {
 		return err
 	}
-	if c.Action == incident.RestoreKit { // it has announced the step that follows
-		weight = incident.Rejoin.Weight()
+	if c.Action == recovery.RestoreKit { // it has announced the step that follows
+		weight = recovery.Rejoin.Weight()
 	}
 	r.agreed = max(r.agreed, weight)
 	r.announced = append(r.announced, c.Clears...)
@@ -301,11 +301,11 @@ func (r *run) agree(ctx context.Context, c incident.Choice) error {
 }
 
 // hasShown reports whether a question, or the stop of etcd, has described a step already.
-func (r *run) hasShown(c incident.Choice) bool {
-	return (c.Action == incident.Survive && r.report.last().Found == c.Found) ||
-		(c.Action == incident.RestoreKit && len(c.Moves) > 0) ||
-		(c.Action == incident.Continue && r.wishes.Reconfirmed) ||
-		(c.Action == incident.Rewind && r.hasProposedMap)
+func (r *run) hasShown(c recovery.Choice) bool {
+	return (c.Action == recovery.Survive && r.report.last().Found == c.Found) ||
+		(c.Action == recovery.RestoreKit && len(c.Moves) > 0) ||
+		(c.Action == recovery.Continue && r.wishes.Reconfirmed) ||
+		(c.Action == recovery.Rewind && r.hasProposedMap)
 }
 
 var errNoAnswer = errors.New("aborted; nothing more was changed")
@@ -315,7 +315,7 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 	again := hint.F("to continue: %s", r.Again(&r.options.planCodeFile))
 	switch {
 	case len(r.report.Steps) == 0:
-	case ctx.Err() != nil && r.report.last().Action == incident.Finish:
+	case ctx.Err() != nil && r.report.last().Action == recovery.Finish:
 		r.Note("etcd works, but the checks are unfinished; %s", again)
 	case ctx.Err() != nil:
 		r.Note("the recovery is unfinished, and etcd may be stopped; %s", again)

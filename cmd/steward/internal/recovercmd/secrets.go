@@ -10,11 +10,11 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -27,7 +27,7 @@ type secrets struct {
 	planCode, joinCode string
 	identities         []age.Identity
 	// daemon are S3 keys of the role backup. reading are those that can also read backups.
-	daemon  provision.Keys
+	daemon  setup.Keys
 	reading local.Secrets
 	// holder is the master that has got those keys and the identity; nil if none has.
 	holder *master
@@ -78,20 +78,20 @@ func (r *run) readAzureSecret() error {
 func (r *run) parseFiles(keys string) (err error) {
 	o, s := r.options, &r.secrets
 	if r.Given(&o.keysFile) {
-		s.daemon, err = provision.ParseKeys(keys)
+		s.daemon, err = setup.ParseKeys(keys)
 	}
 	if err != nil {
 		return r.Usage("--s3-keys-file: %w", err)
 	}
 	if r.Given(&o.cardFile) {
-		_, err = provision.ReadCard([]byte(s.card))
+		_, err = setup.ReadCard([]byte(s.card))
 		r.wishes.HasCard = true
 	}
 	if err != nil {
 		return r.Usage("--card-file: %w", err)
 	}
 	if r.Given(&o.joinCodeFile) {
-		_, err = provision.ParseCode(s.joinCode)
+		_, err = setup.ParseJoinCode(s.joinCode)
 	}
 	if err != nil {
 		return r.Usage("--join-code-file: %w", err)
@@ -111,7 +111,7 @@ func (r *run) card(ctx context.Context) (string, error) {
 	return out.Card, err
 }
 
-func (r *run) askKeys(ctx context.Context, role string) (k provision.Keys, err error) {
+func (r *run) askKeys(ctx context.Context, role string) (k setup.Keys, err error) {
 	k.ID, err = r.person.ask(ctx, term.Ask, "S3 access key ID ("+role+"):")
 	if err == nil && k.ID != "" {
 		k.Secret, err = r.person.ask(ctx, term.AskSecret, "S3 secret key (input is hidden):")
@@ -123,7 +123,7 @@ func (r *run) askKeys(ctx context.Context, role string) (k provision.Keys, err e
 }
 
 // daemonKeys returns the keys that stewardd keeps on new masters.
-func (r *run) daemonKeys(ctx context.Context, host string) (_ provision.Keys, err error) {
+func (r *run) daemonKeys(ctx context.Context, host string) (_ setup.Keys, err error) {
 	switch {
 	case r.secrets.daemon.ID != "":
 	case r.Interactive():
@@ -159,7 +159,7 @@ func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, err
 
 // askIdentities asks again for one that does not fit. An older backup or kit may need it all the same, so a
 // person who repeats it is believed.
-func (r *run) askIdentities(ctx context.Context, store incident.Store) error {
+func (r *run) askIdentities(ctx context.Context, store recovery.Store) error {
 	for range command.CodeTries {
 		before := publicKeys(r.secrets.identities)
 		ids, err := (&command.Session{Call: r.Call}).AskIdentities(ctx)
@@ -167,7 +167,7 @@ func (r *run) askIdentities(ctx context.Context, store incident.Store) error {
 		if err != nil || len(ids) == 0 || slices.Equal(publicKeys(ids), before) {
 			return err
 		}
-		unfit := checkIdentities(store, cmp.Or(r.wishes.Use, incident.UseStore), ids)
+		unfit := checkIdentities(store, cmp.Or(r.wishes.Use, recovery.UseStore), ids)
 		if unfit == nil {
 			break
 		}
@@ -193,7 +193,7 @@ func publicKeys(ids []age.Identity) (keys []string) {
 
 // checkIdentities returns an error if they are known not to open a backup that a restore may read: the newest
 // one, or the one that it makes of a survivor. use is the history that the person has chosen, if any.
-func checkIdentities(store incident.Store, use string, ids []age.Identity) error {
+func checkIdentities(store recovery.Store, use string, ids []age.Identity) error {
 	keys := publicKeys(ids)
 	misses := func(recipients []string) bool {
 		fits := func(key string) bool { return slices.Contains(recipients, key) }
@@ -208,9 +208,9 @@ func checkIdentities(store incident.Store, use string, ids []age.Identity) error
 	case !store.NeedsIdentity || len(store.Recipients)+len(store.NewRecipients) == 0:
 	case len(ids) == 0:
 		return fail.New(fail.Usage, errors.New("the backups are encrypted, and no identity was given"), advice)
-	case (use == "" || use == incident.UseStore) && misses(store.Recipients):
+	case (use == "" || use == recovery.UseStore) && misses(store.Recipients):
 		return fail.New(fail.Usage, fmt.Errorf(refusal, "backups", store.Recipients[0]), advice)
-	case use != incident.UseStore && misses(store.NewRecipients):
+	case use != recovery.UseStore && misses(store.NewRecipients):
 		return fail.New(fail.Usage, fmt.Errorf(refusal, "new backups", store.NewRecipients[0]), advice)
 	}
 	return nil
@@ -276,7 +276,7 @@ func (r *run) takeJoinCode(text string) (isLost bool, err error) {
 	if text == "lost" {
 		return true, nil
 	}
-	if _, err = provision.ParseCode(text); err == nil {
+	if _, err = setup.ParseJoinCode(text); err == nil {
 		r.secrets.joinCode = text
 	}
 	return false, err

@@ -7,24 +7,24 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/config"
 )
 
 // TestCheckIdentities has a recipient that was changed after the last backup.
 func TestCheckIdentities(t *testing.T) {
 	old, configured := forge.Must(age.GenerateX25519Identity()), forge.Must(age.GenerateX25519Identity())
-	rotated := incident.Store{
+	rotated := recovery.Store{
 		NeedsIdentity: true, Recipients: []string{old.Recipient().String()},
 		NewRecipients: []string{configured.Recipient().String()},
 	}
 	empty := rotated
 	empty.Recipients = nil
 	for i, c := range []struct {
-		store incident.Store
+		store recovery.Store
 		use   string
 		ids   []age.Identity
 		fits  bool
@@ -32,13 +32,13 @@ func TestCheckIdentities(t *testing.T) {
 		{rotated, "", []age.Identity{configured}, false},
 		{rotated, "", []age.Identity{old}, false},
 		{rotated, "", []age.Identity{old, configured}, true},
-		{rotated, incident.UseStore, []age.Identity{configured}, false},
-		{rotated, incident.UseStore, []age.Identity{old}, true},
-		{rotated, incident.UseSurvivor, []age.Identity{configured}, true},
+		{rotated, recovery.UseStore, []age.Identity{configured}, false},
+		{rotated, recovery.UseStore, []age.Identity{old}, true},
+		{rotated, recovery.UseSurvivor, []age.Identity{configured}, true},
 		{rotated, "m1", []age.Identity{old}, false},
 		{empty, "", []age.Identity{configured}, true},
 		{empty, "", nil, false},
-		{incident.Store{}, "", nil, true},
+		{recovery.Store{}, "", nil, true},
 	} {
 		err := checkIdentities(c.store, c.use, c.ids)
 		if (err == nil) != c.fits {
@@ -68,9 +68,9 @@ type lookingWorker struct {
 	looked local.Secrets
 }
 
-func (w *lookingWorker) Look(_ context.Context, secrets local.Secrets) (incident.Master, error) {
+func (w *lookingWorker) Look(_ context.Context, secrets local.Secrets) (recovery.Master, error) {
 	w.looked = secrets
-	return incident.Master{}, nil
+	return recovery.Master{}, nil
 }
 
 func TestAzureSecretIsPassedOn(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 )
 
@@ -39,7 +39,7 @@ func TestAnswerHasWarningsOfSteps(t *testing.T) {
 	env := command.Env{Stdout: &stdout, Stderr: &stderr, Sources: config.Options{Root: t.TempDir()}}
 	err := execute(t.Context(), env, func(c *command.Call) error {
 		m := &master{Worker: &local.Machine{Call: c, Run: step}, call: c}
-		order := local.Step{Order: incident.Order{Action: incident.FreeSpace}}
+		order := local.Step{Order: recovery.Order{Action: recovery.FreeSpace}}
 		if _, err := m.Do(t.Context(), order, local.Secrets{}, ignorePlan); err != nil {
 			return err
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/restore"
 )
 
@@ -56,9 +56,9 @@ func recordFile(ctx context.Context, s *command.Session, res *restore.Result, ou
 		return
 	}
 	res.Notes = slices.DeleteFunc(res.Notes,
-		func(note string) bool { return strings.Contains(note, lineage.AcceptCommand) })
+		func(note string) bool { return strings.Contains(note, timeline.AcceptCommand) })
 	res.Recorded = command.ExplainRestore(ctx, s, res.ClusterID, res.NewRevision) && !outsider
 	if !res.Recorded {
-		res.Accept = strings.Fields(lineage.AcceptCommand)
+		res.Accept = strings.Fields(timeline.AcceptCommand)
 	}
 }

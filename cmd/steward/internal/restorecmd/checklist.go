@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/internal/address"
@@ -18,6 +17,7 @@ import (
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/verify"
+	"etcd-steward/restore/planner"
 )
 
 // A checklist is what is left for people after a restore.

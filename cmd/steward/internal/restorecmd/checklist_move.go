@@ -8,10 +8,10 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/install"
 	"etcd-steward/restore/kube/api"
-	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/verify"
-	"etcd-steward/restore/move"
 )
 
 // registerWithin is how long the new masters' kubelets get to create their nodes.
@@ -19,7 +19,7 @@ const registerWithin = time.Minute
 
 // moveTasks are what Kubernetes needs after a restore onto other addresses.
 type moveTasks struct {
-	tasks []finding.Finding
+	tasks []converge.Finding
 	// onWorkers replaces the plain restart of the kubelets.
 	onWorkers  string
 	incomplete bool
@@ -42,15 +42,15 @@ func (f finishedRestore) findMoveTasks(ctx context.Context) (t moveTasks) {
 }
 
 // PrintMoveTasks adds to a checklist what Kubernetes needs after its masters have got other addresses.
-func PrintMoveTasks(ctx context.Context, page *term.Page, client *api.Client, m *move.Map) {
+func PrintMoveTasks(ctx context.Context, page *term.Page, client *api.Client, m *install.AddressMap) {
 	checklist{page: page}.addMove(askMoveTasks(ctx, client, m))
 }
 
-func askMoveTasks(ctx context.Context, client *api.Client, m *move.Map) moveTasks {
+func askMoveTasks(ctx context.Context, client *api.Client, m *install.AddressMap) moveTasks {
 	t := moveTasks{incomplete: true}
 	ctx, cancel := context.WithTimeout(ctx, registerWithin)
 	defer cancel()
-	isUnknown := func(task finding.Finding) bool { return task.State == finding.Waiting }
+	isUnknown := func(task converge.Finding) bool { return task.State == converge.Waiting }
 	_, _ = wait.Until(ctx, 2*time.Second, registerWithin, func() (bool, error) {
 		tasks, onWorkers, err := verify.MoveTasks(ctx, client, m)
 		if err == nil {

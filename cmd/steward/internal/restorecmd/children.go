@@ -3,9 +3,9 @@ package restorecmd
 import (
 	"context"
 
-	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/restore/drill"
 	"etcd-steward/restore/survivor"
 )
 

@@ -9,17 +9,17 @@ import (
 	"strconv"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
+	"etcd-steward/restore/keys"
+	"etcd-steward/restore/planner"
 	"etcd-steward/restore/survivor"
 )
 
@@ -106,15 +106,15 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 func (d *dataDirOptions) restorePoint(ctx context.Context, s *command.Session) error {
-	ctx, segments := segmentcache.With(ctx, anyfile.TempDir())
+	ctx, segments := repo.WithSegmentCache(ctx, foreign.TempDir())
 	defer segments.Close()
 	o, err := d.restoreOptions(ctx, s)
 	if err != nil {
 		return hintMissingFlags(s, err)
 	}
-	var file *anyfile.File
+	var file *foreign.File
 	defer func() { file.Close() }()
-	o.OpenFile = func(ctx context.Context) (_ *anyfile.File, err error) {
+	o.OpenFile = func(ctx context.Context) (_ *foreign.File, err error) {
 		if file == nil { // a pipe cannot be read twice
 			file, err = d.file.Open(ctx, s)
 		}
@@ -194,17 +194,17 @@ func (d *dataDirOptions) answer(s *command.Session, res restore.Result) error {
 
 // chooseLeases returns the plan with the leases that end. The token of the new cluster depends on them.
 func (d *dataDirOptions) chooseLeases(ctx context.Context, s *command.Session, o restore.Options,
-	plan *restore.Plan, file *anyfile.File,
+	plan *restore.Plan, file *foreign.File,
 ) (_ *restore.Plan, err error) {
-	stored, at := &past.Repo{View: backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}}, plan.Located()
+	stored, at := &keys.Repo{View: backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}}, plan.Located()
 	d.leases.joining = o.InitialClusterToken != "" && len(plan.Members) > 1
 	if !d.leases.decided && at == nil {
-		if stored, err = past.OpenFile(file, ""); err == nil {
+		if stored, err = keys.OpenFile(file, ""); err == nil {
 			at, err = stored.Locate(ctx, point.Point{})
 		}
 	}
 	if err == nil && !d.leases.decided {
-		later := &past.Later{
+		later := &keys.LaterHistory{
 			Repo: stored, At: at, Without: d.point.Without, Scratch: s.SpoolDir, Patience: glance,
 		}
 		// A file has no change log to read again, and a standby is kept so that most of it need not be read.
@@ -221,7 +221,7 @@ func (d *dataDirOptions) chooseLeases(ctx context.Context, s *command.Session, o
 
 // previewDeletions reads what is at hand, if a person can still choose another restore point.
 func (d *dataDirOptions) previewDeletions(ctx context.Context, s *command.Session, o restore.Options,
-	at *point.Located, file *anyfile.File,
+	at *point.Located, file *foreign.File,
 ) {
 	if at != nil {
 		d.deletions.locate(backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}, at)

@@ -10,18 +10,18 @@ import (
 	"strings"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/backup/keydrop"
-	"etcd-steward/cmd/internal/restore/drill"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/drill"
 	"etcd-steward/restore/kube/rehearse"
 )
 
@@ -111,7 +111,7 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
 	bounded, cancel := context.WithTimeout(ctx, lossPatience)
 	defer cancel()
-	switch drop, err := keydrop.Find(bounded, d.at, d.deletions.view); {
+	switch drop, err := checkup.FindKeyDrop(bounded, d.at, d.deletions.view); {
 	case drop != nil:
 		s.Alert("MOST KEYS ARE GONE at this point: %d of %d are left.", drop.Left, drop.Before.Keys)
 		s.Note("  They were there at revision %d.", drop.Before.Revision)
@@ -124,7 +124,7 @@ func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
 func warnOfLayout(s *command.Session) {
 	m := s.Machine()
 	own, _ := m.Named(s.EtcdName())
-	err := act.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
+	err := cluster.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
 	if err != nil {
 		s.Warn("the backup is sound, but a restore would refuse this machine: %s",
 			hint.Join("; ", hint.Plain(err.Error()), fail.AdviceOf(err)))
@@ -133,13 +133,13 @@ func warnOfLayout(s *command.Session) {
 
 // drillFile records nothing: a file says nothing about the backups of a store.
 func (d *drillOptions) drillFile(ctx context.Context, s *command.Session, o drill.Options) error {
-	var file *anyfile.File
+	var file *foreign.File
 	defer func() { file.Close() }()
-	o.OpenFile = func(ctx context.Context) (_ *anyfile.File, err error) {
+	o.OpenFile = func(ctx context.Context) (_ *foreign.File, err error) {
 		if file, err = d.objects.File.Examine(ctx, s); err == nil {
 			s.Note("revision %d of %s", file.Revision, file)
 		}
-		return file, anyfile.Wanting(err)
+		return file, foreign.Wanting(err)
 	}
 	res, err := drill.Run(ctx, o)
 	if err != nil {
@@ -196,7 +196,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 	}
 	objects, err := d.objects.Kube(ctx, s.Call, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
 	keys, _ := objects.Keys.(rehearse.Keys)
-	o.API = func(ctx context.Context, e drill.Etcd, report *marks.Drill) error {
+	o.API = func(ctx context.Context, e drill.Etcd, report *coord.Drill) error {
 		res, err := rehearse.Run(ctx, rehearse.Options{
 			Program: program, Dir: e.Dir, EtcdURL: e.URL, KV: e.KV, Revision: e.Revision,
 			Prefix: objects.Prefix, Keys: keys, Note: s.Note,
@@ -216,7 +216,7 @@ func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *dr
 		if o.Point != (point.Point{}) {
 			return s.Usage("--from-file cannot be combined with another restore point")
 		}
-		o.Scratch = cmp.Or(s.Flags.SpoolDir, anyfile.TempDir())
+		o.Scratch = cmp.Or(s.Flags.SpoolDir, foreign.TempDir())
 		return nil
 	}
 	if s.TypedIdentities, err = s.IdentitiesFor(ctx, o.Point); err != nil {

@@ -6,8 +6,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/restore/keys"
 )
 
 // WarnOfExport names the deletions under way and the stale locks in an exported file; "" is a stream. Locks
@@ -19,7 +19,7 @@ func WarnOfExport(ctx context.Context, s *command.Session, view backup.ViewOptio
 		s.Note("not checked for deletions under way or stale locks: that needs --to FILE")
 		return
 	}
-	stored := &past.Repo{View: backup.ViewOptions{Repo: view.Repo, Identities: view.Identities}}
+	stored := &keys.Repo{View: backup.ViewOptions{Repo: view.Repo, Identities: view.Identities}}
 	at, err := stored.Locate(ctx, p)
 	if err != nil {
 		s.Note("not checked for deletions under way or stale locks: %v", err)
@@ -28,9 +28,9 @@ func WarnOfExport(ctx context.Context, s *command.Session, view backup.ViewOptio
 	deletions := deletionCheck{view: stored.View, at: point.Point{Timeline: at.Timeline}}
 	deletions.inspect(ctx, file, 0)
 	deletions.warn(ctx, s)
-	later := &past.Later{Repo: stored, At: at, Scratch: s.SpoolDir, Patience: glance}
-	l, err := past.CompareLeases(ctx, later,
-		past.LeaseOptions{Rebuilt: past.LeasedIn(ctx, file, at.Revision), Patience: lossPatience})
+	later := &keys.LaterHistory{Repo: stored, At: at, Scratch: s.SpoolDir, Patience: glance}
+	l, err := keys.CompareLeases(ctx, later,
+		keys.LeaseOptions{Rebuilt: keys.LeasedIn(ctx, file, at.Revision), Patience: lossPatience})
 	if stale := staleLeases(l); len(stale) > 0 {
 		noteLeases(s, l, stale, laterState(l, at))
 	} else if err = cmp.Or(err, doubtOf(l)); err != nil && ctx.Err() == nil {

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
 )
 
 // A finishedRestore is a restore plan that is done, on its first master.
@@ -36,7 +36,7 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	}
 	if !f.basis.Clone {
 		defer noteAcceptance(ctx, f.Session)
-	} else if err := provision.ForgetURLs(f.StateDir()); err != nil {
+	} else if err := setup.ForgetURLs(f.StateDir()); err != nil {
 		return err
 	}
 	reconciled, unverified := f.verifyKubernetes(ctx, f.Machine())

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/membercmd"
@@ -17,7 +16,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
-	"etcd-steward/restore/handover"
+	"etcd-steward/restore/planner"
 )
 
 // Kind returns what `steward plan` needs to know about restores.
@@ -46,7 +45,7 @@ func (k *kind) Prepare(ctx context.Context, j *plancmd.Joined) error {
 		return err
 	}
 	j.Vouched = b.Signers
-	keys := handover.Machine{Runner: j.Runner, Plan: j.Plan}
+	keys := cluster.HandoverMachine{Runner: j.Runner, Plan: j.Plan}
 	if j.Links, err = keys.Links(ctx); err != nil {
 		return err
 	}

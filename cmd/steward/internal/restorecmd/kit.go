@@ -5,10 +5,10 @@ import (
 	"context"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/planner"
 )
 
 type kitOptions struct {

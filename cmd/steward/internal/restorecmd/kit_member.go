@@ -3,8 +3,8 @@ package restorecmd
 import (
 	"context"
 
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/restore/planner"
 )
 
 // RestoreKitOfMember is `steward restore kit` as a part of `steward member add`, `replace` and `join`.

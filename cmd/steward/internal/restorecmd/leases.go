@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/keys"
 )
 
 // A leaseChoice decides which leases end with a restore. A lock that comes back belongs to its old holder.
@@ -27,8 +27,8 @@ type leaseChoice struct {
 
 	// postponed is set while the comparison waits for the database that the restore rebuilds. rebuilt is set
 	// once that database was read.
-	postponed *past.Later
-	rebuilt   *past.Leased
+	postponed *keys.LaterHistory
+	rebuilt   *keys.Leased
 
 	decided bool
 	ended   datadir.Leases
@@ -66,7 +66,7 @@ func leasesEnd(n int) string {
 // decide names the leases that have changed since a restore point, and asks. Unless a person says so, none
 // ends. rebuilds says that the database will be there in time for a warning. A comparison that leads to no
 // question then waits for that database, and so reads neither the snapshot nor the change log again.
-func (c *leaseChoice) decide(ctx context.Context, s *command.Session, later *past.Later, rebuilds bool,
+func (c *leaseChoice) decide(ctx context.Context, s *command.Session, later *keys.LaterHistory, rebuilds bool,
 ) error {
 	c.decided = true
 	if c.changed && c.joining {
@@ -78,7 +78,7 @@ func (c *leaseChoice) decide(ctx context.Context, s *command.Session, later *pas
 		return nil
 	}
 	l, err := c.compare(ctx, s, later)
-	if rebuilds && errors.Is(err, past.ErrNeedsDatabase) {
+	if rebuilds && errors.Is(err, keys.ErrNeedsDatabase) {
 		c.postponed = later
 		return ctx.Err()
 	}
@@ -90,7 +90,7 @@ func mayAsk(s *command.Session) bool { return s.Interactive() && !s.Flags.Yes &&
 // inspect reads the leased keys for a postponed comparison. The first database is that of the main etcd.
 func (c *leaseChoice) inspect(ctx context.Context, db string) {
 	if c.postponed != nil && c.rebuilt == nil {
-		c.rebuilt = past.LeasedIn(ctx, db, c.postponed.At.Revision)
+		c.rebuilt = keys.LeasedIn(ctx, db, c.postponed.At.Revision)
 	}
 }
 
@@ -107,7 +107,7 @@ func (c *leaseChoice) finish(ctx context.Context, s *command.Session) (warning s
 }
 
 // report names the leases that a comparison has found to be stale, and offers to end them.
-func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.Located, l past.Leases,
+func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.Located, l keys.Leases,
 	err error,
 ) error {
 	if ctx.Err() != nil {
@@ -123,7 +123,7 @@ func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.
 			"end every lease with --end-leases all, or leave the flag out")
 	case err != nil && len(stale) > 0:
 		s.Warn("more locks may have changed their holder: %v", err)
-	case errors.Is(err, past.ErrNeedsDatabase):
+	case errors.Is(err, keys.ErrNeedsDatabase):
 		c.warning = fmt.Sprintf("not checked whether locks have changed their holder: %.200v; to search them anyway and end their leases, add --end-leases changed", err)
 	case err != nil:
 		c.warning = fmt.Sprintf("not checked whether locks have changed their holder: %.200v; %s", err, c.advice("all"))
@@ -138,9 +138,9 @@ func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.
 }
 
 // staleLeases returns the leases that have lost a key, sorted.
-func staleLeases(l past.Leases) (stale []int64) {
+func staleLeases(l keys.Leases) (stale []int64) {
 	for _, k := range l.Keys {
-		if k.Fate != past.Kept {
+		if k.Fate != keys.LeaseKept {
 			stale = append(stale, k.Lease)
 		}
 	}
@@ -148,18 +148,18 @@ func staleLeases(l past.Leases) (stale []int64) {
 	return slices.Compact(stale)
 }
 
-func (c *leaseChoice) compare(ctx context.Context, s *command.Session, later *past.Later,
-) (past.Leases, error) {
-	o := past.LeaseOptions{
+func (c *leaseChoice) compare(ctx context.Context, s *command.Session, later *keys.LaterHistory,
+) (keys.Leases, error) {
+	o := keys.LeaseOptions{
 		Rebuilt: c.rebuilt, Patience: lossPatience, Thorough: c.changed,
 		Kubernetes: len(s.Machine().Part("kube-apiserver")) > 0,
 	}
 	o.Live, _ = s.Access() // a restore needs no running cluster
-	return past.CompareLeases(ctx, later, o)
+	return keys.CompareLeases(ctx, later, o)
 }
 
 // doubtOf returns why a comparison may have missed changes that could be known.
-func doubtOf(l past.Leases) error {
+func doubtOf(l keys.Leases) error {
 	switch {
 	case len(l.Keys) == 0 || l.Live:
 		return nil
@@ -171,7 +171,7 @@ func doubtOf(l past.Leases) error {
 	return nil
 }
 
-func laterState(l past.Leases, at *point.Located) string {
+func laterState(l keys.Leases, at *point.Located) string {
 	if l.Stored != nil {
 		at = l.Stored
 	}
@@ -215,26 +215,26 @@ func (c *leaseChoice) offer(ctx context.Context, s *command.Session, stale []int
 }
 
 // noteLeases lists all keys of the stale leases, which are sorted.
-func noteLeases(s *command.Session, l past.Leases, stale []int64, later string) {
-	keys := slices.DeleteFunc(slices.Clone(l.Keys), func(k past.LeasedKey) bool {
+func noteLeases(s *command.Session, l keys.Leases, stale []int64, later string) {
+	staleKeys := slices.DeleteFunc(slices.Clone(l.Keys), func(k keys.LeasedKey) bool {
 		_, isStale := slices.BinarySearch(stale, k.Lease)
 		return !isStale
 	})
-	shown := keys
+	shown := staleKeys
 	if !s.Page().Wide {
-		shown = keys[:min(len(keys), lossRows)]
+		shown = staleKeys[:min(len(staleKeys), lossRows)]
 	}
 	s.Bars.Erase()
 	s.Alert("the restore point has keys whose lease has lost them since.")
 	s.Note("As %s shows:", later)
-	fates := map[past.Fate]string{
-		past.Taken: "has another holder now", past.Gone: "is gone now", past.Kept: "shares the lease",
+	fates := map[keys.LeaseFate]string{
+		keys.LeaseTaken: "has another holder now", keys.LeaseGone: "is gone now", keys.LeaseKept: "shares the lease",
 	}
 	for _, k := range shown {
 		s.Note("  lease %016x: %.200s %s", k.Lease, strconv.Quote(k.Key), fates[k.Fate])
 	}
-	if len(shown) < len(keys) {
-		s.Note("  and %d more; -o wide lists all", len(keys)-len(shown))
+	if len(shown) < len(staleKeys) {
+		s.Note("  and %d more; -o wide lists all", len(staleKeys)-len(shown))
 	}
 	s.Note("An exact restore gives such a lock back to its old holder, which may be a")
 	s.Note("former primary database. In any case, start the newest holder first.")

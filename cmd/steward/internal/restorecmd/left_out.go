@@ -1,10 +1,9 @@
 package restorecmd
 
 import (
-	"etcd-steward/cmd/internal/restore/leftout"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
 )
 
 // rememberLeftOut lets health keep asking the members that a finished restore has declared gone.
@@ -13,11 +12,11 @@ func rememberLeftOut(s *command.Session, b cluster.Basis) {
 	if err != nil {
 		return
 	}
-	r := leftout.Record{Etcd: own.Name, Restored: b.ClusterID}
+	r := planner.LeftOutRecord{Etcd: own.Name, Restored: b.ClusterID}
 	for _, m := range planner.LeftOut(b) {
 		r.ClientURLs = append(r.ClientURLs, m.ClientURLs...)
 	}
-	err = leftout.Save(s.StateDir(), r)
+	err = planner.SaveLeftOut(s.StateDir(), r)
 	if err != nil {
 		s.Warn("steward health will not notice if members that were left out return: %v", err)
 	}

@@ -10,12 +10,12 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/planner"
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 
 // A Loss is what a restore undoes.
 type Loss struct {
-	past.Loss
+	keys.Loss
 	// hasSuccessor reports that the cluster has left the point's timeline. The counts end where it did.
 	hasSuccessor bool
 	// unlisted is why the changes are known only in part.
@@ -42,21 +42,21 @@ type Loss struct {
 func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions,
 	without []string, patience time.Duration,
 ) *Loss {
-	l := countLoss(ctx, laterFor(s, at, o, without), past.LossOptions{Patience: patience})
+	l := countLoss(ctx, laterFor(s, at, o, without), keys.LossOptions{Patience: patience})
 	l.noteUnlisted(ctx, s)
 	return l
 }
 
 // laterFor prepares the reading of what a plan discards.
-func laterFor(s *command.Session, at *point.Located, o backup.ViewOptions, without []string) *past.Later {
-	return &past.Later{
-		Repo: &past.Repo{View: o}, At: at, Without: without, Scratch: s.SpoolDir, Patience: countPatience,
+func laterFor(s *command.Session, at *point.Located, o backup.ViewOptions, without []string) *keys.LaterHistory {
+	return &keys.LaterHistory{
+		Repo: &keys.Repo{View: o}, At: at, Without: without, Scratch: s.SpoolDir, Patience: countPatience,
 	}
 }
 
-func countLoss(ctx context.Context, later *past.Later, o past.LossOptions) *Loss {
+func countLoss(ctx context.Context, later *keys.LaterHistory, o keys.LossOptions) *Loss {
 	o.Examples = lossRows
-	l, err := past.FindLoss(ctx, later, o)
+	l, err := keys.FindLoss(ctx, later, o)
 	return &Loss{Loss: *l, hasSuccessor: later.At.Current != object.Timeline{}, unlisted: err}
 }
 

@@ -10,17 +10,17 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/incident/diagnosis"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
 )
 
 // nodeOf returns this machine. Its hints name the store that the session uses now, so a fallback comes first.
@@ -78,7 +78,7 @@ func (s sources) AccessTo(m *host.Machine, e *host.Workload) (probe.Access, erro
 	}
 	cl := *known
 	if name == "" { // it is not configured: like the main one, at its own address
-		found := config.Reach(m, e)
+		found := host.Reach(m, e)
 		cl.Endpoints, cl.TLS, cl.Username, cl.PasswordFile = found.Endpoints, found.TLS, "", ""
 	}
 	etcd, err := cl.Etcd()
@@ -111,7 +111,7 @@ func (s sources) EncryptAsBefore(before []string) []string {
 }
 
 func (s sources) KeepURLs(r *repo.Repo, credentials map[string][]byte) error {
-	return provision.KeepURLs(s.StateDir(), r, credentials)
+	return setup.KeepURLs(s.StateDir(), r, credentials)
 }
 
 func (s sources) Reload() error {

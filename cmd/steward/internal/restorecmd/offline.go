@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
@@ -14,6 +13,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
 )
 
 func offlineFlag(v *bool) *command.Flag {

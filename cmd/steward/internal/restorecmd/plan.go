@@ -6,23 +6,22 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
-	"etcd-steward/cmd/internal/keys/past"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/segmentcache"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/keys"
+	"etcd-steward/restore/planner"
 )
 
 // planning are the shared flags of the commands that can make a plan.
@@ -39,7 +38,7 @@ type planOptions struct {
 	source    *source.Source
 	deletions deletionCheck
 	// later is what the plan discards, once the restore point is known. lost is set once that is counted.
-	later *past.Later
+	later *keys.LaterHistory
 	lost  *Loss
 }
 
@@ -156,7 +155,7 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 }
 
 func (o *planOptions) restorePoint(ctx context.Context, s *command.Session) (opened bool, err error) {
-	cached, segments := segmentcache.With(ctx, anyfile.TempDir())
+	cached, segments := repo.WithSegmentCache(ctx, foreign.TempDir())
 	defer segments.Close()
 	r, err := o.planRestore(cached, s)
 	if err != nil {
@@ -232,7 +231,7 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*pla
 		o.deletions.inspect(ctx, db, first)
 		o.leases.inspect(ctx, db)
 		if o.later != nil && o.lost == nil && !s.JSON() {
-			o.lost = countLoss(ctx, o.later, past.LossOptions{Rebuilt: db, Patience: lossPatience})
+			o.lost = countLoss(ctx, o.later, keys.LossOptions{Rebuilt: db, Patience: lossPatience})
 		}
 	}
 	c.Users = s.ConsentToUsers

@@ -13,13 +13,13 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/restore/planner"
 )
 
 // A snapshotFile is a checked snapshot that a plan is to restore.
@@ -55,7 +55,7 @@ func (o *planOptions) restoreFile(ctx context.Context, s *command.Session) error
 		return err
 	}
 	err = o.importFile(ctx, s, f)
-	if errors.Is(err, lineage.ErrForeignFile) {
+	if errors.Is(err, timeline.ErrForeignFile) {
 		return fail.Hint(err, hint.F(
 			"if file and store belong together: {steward backup create %s --adopt}, then {steward restore plan --id ID}",
 			o.file.Args()))

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"slices"
 
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/restore/planner"
 )
 
 // refuseDistribution refuses to restore an etcd that a distribution manages. The hint exports the restore

@@ -8,15 +8,15 @@ import (
 	"os"
 	"time"
 
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/platform"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/planner"
 )
 
 // reconcileOptions are for the check of Kubernetes with which the first master ends a restore.
@@ -118,7 +118,7 @@ func (f finishedRestore) awaitReconciled(ctx context.Context) error {
 		At: f.basis.Point(), NewRevision: int64(f.basis.NewRevision), Restored: f.fenced,
 		ReconcileOptions: f.options.ReconcileOptions, Client: client,
 	}
-	heaplimit.Set(math.MaxInt64) // the limit was for streams
+	platform.SetHeapLimit(math.MaxInt64) // the limit was for streams
 	// Standard output already has the result of the command, which is the plan's status.
 	result := f.Stdout
 	defer func() { f.Stdout = result }()

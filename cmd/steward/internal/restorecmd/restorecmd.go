@@ -1,10 +1,6 @@
-// Package restorecmd has `steward restore` and `steward drill`. What a restore of a whole cluster checks and
-// decides is in package recovery.
 package restorecmd
 
-import (
-	"etcd-steward/cmd/steward/internal/command"
-)
+import "etcd-steward/cmd/steward/internal/command"
 
 // Command returns `steward restore`. With flags and no command, it restores this machine's data directory.
 func Command() *command.Spec {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/restore/planner"
 )
 
 type runOptions struct {

@@ -8,13 +8,13 @@ import (
 	"sync"
 
 	"etcd-steward/backup/copies"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/backup/planstore"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/planner"
 )
 
 // choosePlanStore decides where a new restore plan is kept: in the store that its data come from. Each store

@@ -9,20 +9,19 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/restore/orphans"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/kube"
 	"etcd-steward/restore/survivor"
 )
 
@@ -169,7 +168,7 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 
 func (s survivors) options() (o survivor.Options, err error) {
 	o = survivor.Options{
-		Force: s.force, DatabaseOnly: s.databaseOnly, To: s.to, Ask: s.running, Orphans: orphans.Find,
+		Force: s.force, DatabaseOnly: s.databaseOnly, To: s.to, Ask: s.running, Orphans: kube.FindOrphans,
 		OtherFlags: s.otherFlags,
 	}
 	if s.Config.Store != "" {
@@ -186,7 +185,7 @@ func (s survivors) options() (o survivor.Options, err error) {
 		return o, err
 	}
 	own, missing := s.machine.Etcd(s.EtcdName())
-	o.Programs = setup.Binaries(s.machine, own)
+	o.Programs = control.Binaries(s.machine, own)
 	o.Own, o.Checker = fromfile.Children()
 	o.Unpack, o.SkipHashCheck = s.unpackBeside(o.To), s.file.SkipHashCheck
 	if path := s.etcdBinary; path != "" {
@@ -233,8 +232,8 @@ func (s survivors) otherFlags() []string {
 }
 
 // unpackBeside opens files on the disk of the result.
-func (s survivors) unpackBeside(to string) func(context.Context, string) (*anyfile.File, error) {
-	return func(ctx context.Context, name string) (*anyfile.File, error) {
+func (s survivors) unpackBeside(to string) func(context.Context, string) (*foreign.File, error) {
+	return func(ctx context.Context, name string) (*foreign.File, error) {
 		f, err := fromfile.Unpack(ctx, s.Session, name, cmp.Or(s.Flags.SpoolDir, filepath.Dir(to)))
 		if err == nil {
 			s.Note("reading %s", f)
@@ -299,7 +298,7 @@ func (s survivors) hasUnseenQuorum(ctx context.Context) bool {
 // askable leaves out unix sockets, and whatever else a database has for a client URL.
 func askable(urls []string) []string {
 	return slices.DeleteFunc(slices.Clone(urls), func(u string) bool {
-		_, err := endpoint.Access{}.Parse(u)
+		_, err := probe.EndpointAccess{}.Parse(u)
 		return err != nil
 	})
 }

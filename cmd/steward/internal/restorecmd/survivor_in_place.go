@@ -8,7 +8,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
 )
@@ -86,7 +86,7 @@ func (s survivors) prepareInPlace() (*survivor.InPlace, error) {
 		return nil, err
 	}
 	p := &survivor.InPlace{
-		Control: setup.NewControl(s.machine), Source: o.From[0], Ask: o.Ask, State: filepath.Dir(o.To),
+		Control: control.New(s.machine), Source: o.From[0], Ask: o.Ask, State: filepath.Dir(o.To),
 		Checker: o.Checker, Say: s.Note,
 	}
 	if p.Etcd, err = s.machine.Etcd(s.EtcdName()); err != nil {

@@ -14,17 +14,17 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/planner"
 	"etcd-steward/restore/survivor"
 )
 
@@ -151,7 +151,7 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source, lacksPro
 	if i < 0 || own.Held {
 		return resume, nil
 	}
-	control := setup.NewControl(s.machine)
+	control := control.New(s.machine)
 	pid, err := control.Running(ctx, own)
 	if err != nil || pid == 0 && refuseRestart(s.machine.Etcds, from) == nil {
 		return resume, err

@@ -8,11 +8,10 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/program"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/survivor"
 )
@@ -29,11 +28,11 @@ func (s survivors) findProgram(ctx context.Context, o *survivor.Options) error {
 		return nil
 	}
 	var version string
-	v, _ := setup.EtcdVersion(ctx, s.machine, own) // an image need not tell
+	v, _ := control.EtcdVersion(ctx, s.machine, own) // an image need not tell
 	if v != nil {
 		version = v.String()
 	}
-	_, err := program.Find(ctx, o.Programs, o.Own, version)
+	_, err := control.FindProgram(ctx, o.Programs, o.Own, version)
 	if (err != nil || v == nil) && own.Container && s.etcdBinary == "" {
 		copied, failed := s.copyProgram(own)
 		if failed != nil {
@@ -42,7 +41,7 @@ func (s survivors) findProgram(ctx context.Context, o *survivor.Options) error {
 		if disk.Exists(copied) {
 			o.Programs = append(o.Programs, copied)
 		}
-		_, err = program.Find(ctx, o.Programs, o.Own, version)
+		_, err = control.FindProgram(ctx, o.Programs, o.Own, version)
 	}
 	return err
 }
@@ -67,12 +66,12 @@ func (s survivors) copyProgram(own *host.Workload) (string, error) {
 		return "", err
 	}
 	to := filepath.Join(state, copiedEtcd)
-	return to, program.CopyRunning(data, to)
+	return to, control.CopyRunningProgram(data, to)
 }
 
 // isSilent reports whether an etcd says nothing to whoever connects, as after a start without a quorum. One
 // that only refuses this machine's certificate may be serving others.
-func isSilent(ctx context.Context, a endpoint.Access, e *host.Workload) bool {
+func isSilent(ctx context.Context, a probe.EndpointAccess, e *host.Workload) bool {
 	speaks := func(url string) bool {
 		at, err := a.Parse(url)
 		if err == nil {

@@ -14,10 +14,10 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/program"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/probe"
 	"etcd-steward/restore/survivor"
 )
 
@@ -50,7 +50,7 @@ func TestProgramOfContainer(t *testing.T) {
 	find := func(ctx context.Context) error {
 		o := survivor.Options{Own: []string{"steward"}}
 		lacks := s.findProgram(ctx, &o)
-		_, err := program.Find(ctx, o.Programs, o.Own, "3.5.0")
+		_, err := control.FindProgram(ctx, o.Programs, o.Own, "3.5.0")
 		if (lacks == nil) != (err == nil) {
 			t.Errorf("foreseen: %v; then: %v", lacks, err)
 		}
@@ -79,7 +79,7 @@ func TestSilentEtcd(t *testing.T) {
 	}
 	c := lab.StartEtcd(t, lab.EtcdOptions{Version: "3.5", Members: 2, TLS: true, UnsafeNoFsync: true})
 	own := &podOf(t, c).Etcds[0]
-	trusted := endpoint.Access{TLS: c.TLSConfig(t), Timeout: lab.Busy(time.Second)}
+	trusted := probe.EndpointAccess{TLS: c.TLSConfig(t), Timeout: lab.Busy(time.Second)}
 	stranger := trusted
 	stranger.TLS = trusted.TLS.Clone()
 	stranger.TLS.Certificates, stranger.TLS.GetClientCertificate = nil, nil

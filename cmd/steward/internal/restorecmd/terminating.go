@@ -13,11 +13,10 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/cmd/internal/restore/terminating"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/kube/deleted"
-	"etcd-steward/restore/kube/keyring"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/history"
 )
 
 const (
@@ -36,15 +35,15 @@ type deletionCheck struct {
 	at   point.Point
 	// lastRan is when the cluster was last in this state, if the point is its newest; else zero.
 	lastRan time.Time
-	finder  *terminating.Finder // nil until something was read
+	finder  *history.TerminatingFinder // nil until something was read
 	err     error
 	// isPreview is set while finder has read only the change log.
 	isPreview bool
 	warned    map[string]bool
 }
 
-func (c *deletionCheck) newFinder(ctx context.Context) *terminating.Finder {
-	return &terminating.Finder{Keys: keyring.New(ctx, keyring.Options{
+func (c *deletionCheck) newFinder(ctx context.Context) *history.TerminatingFinder {
+	return &history.TerminatingFinder{Keys: kube.NewKeyring(ctx, kube.KeyringOptions{
 		Root: "/", Repo: c.view.Repo, Identities: c.view.Identities, Note: func(string, ...any) {},
 	})}
 }
@@ -114,7 +113,7 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
 	defer cancel()
-	all := slices.DeleteFunc(c.finder.Found(), func(d terminating.Deletion) bool { return !c.isNews(d.Key) })
+	all := slices.DeleteFunc(c.finder.Found(), func(d history.OngoingDeletion) bool { return !c.isNews(d.Key) })
 	var others []string
 	for i, d := range all {
 		if i >= deletionRows-1 && i < len(all)-1 { // the point before the oldest is before all
@@ -122,7 +121,7 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 			continue
 		}
 		s.Alert("%s is being deleted at this point, since %s.", d.Ref, term.Time(d.Began))
-		if deleted.IsContainer(d.Ref) {
+		if history.IsContainer(d.Ref) {
 			s.Note("  Kubernetes will finish that, and delete all its objects.")
 		}
 		c.offerEarlier(ctx, s, d)
@@ -154,7 +153,7 @@ func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
 	}
 	// etcd may have run on after somebody stopped the control plane to save a volume.
 	lived := cmp.Or(c.finder.ControllersRan(), c.lastRan)
-	losses := slices.DeleteFunc(c.finder.Losses(), func(l terminating.Loss) bool {
+	losses := slices.DeleteFunc(c.finder.Losses(), func(l history.VolumeLoss) bool {
 		return !c.lastRan.IsZero() && lived.Sub(l.Began) > stuckAfter
 	})
 	if len(losses) == 0 {
@@ -168,7 +167,7 @@ func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
 	if c.view.Repo != nil {
 		bounded, cancel := context.WithTimeout(ctx, deletionPatience)
 		defer cancel()
-		if l := c.finder.LocateBefore(bounded, losses[0].Deletion, c.at, c.view); l != nil {
+		if l := c.finder.LocateBefore(bounded, losses[0].OngoingDeletion, c.at, c.view); l != nil {
 			label := fmt.Sprintf("before the deletion, at revision %d", l.Revision)
 			answers = slices.Insert(answers, 0, command.AnswerAt(label, l))
 		}
@@ -184,7 +183,7 @@ func (c *deletionCheck) consent(ctx context.Context, s *command.Session) error {
 	return err
 }
 
-func (c *deletionCheck) offerEarlier(ctx context.Context, s *command.Session, d terminating.Deletion) {
+func (c *deletionCheck) offerEarlier(ctx context.Context, s *command.Session, d history.OngoingDeletion) {
 	if c.view.Repo == nil {
 		s.Note("  To keep them, restore a file from before that time.")
 		if d.Before > 0 {

@@ -10,13 +10,12 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
-	"etcd-steward/restore/readback"
+	"etcd-steward/restore"
 )
 
 type verifyOptions struct {
@@ -53,7 +52,7 @@ func (v *verifyOptions) originFlags() []*command.Flag {
 }
 
 func (v *verifyOptions) run(ctx context.Context, s *command.Session) (err error) {
-	o := readback.Options{
+	o := restore.ReadbackOptions{
 		Without: strings.Join(v.point.Without, ","), StandbyCache: v.standby.Cache(s),
 		Progress: s.Bars.Update, Located: func(p point.Resolved) { s.NotePoint("", p) },
 		Note: func(n string) { s.Note("%s", n) },
@@ -70,12 +69,12 @@ func (v *verifyOptions) run(ctx context.Context, s *command.Session) (err error)
 	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil {
 		return err
 	}
-	if id := object.ClusterID(o.View.Agreed().ClusterID); o.Origin == (readback.Origin{}) {
-		if o.Origin, err = readback.FindOrigin(ctx, o.Repo, id); err != nil {
+	if id := object.ClusterID(o.View.Agreed().ClusterID); o.Origin == (restore.Origin{}) {
+		if o.Origin, err = restore.FindOrigin(ctx, o.Repo, id); err != nil {
 			return err
 		}
 	}
-	res, err := readback.Run(ctx, o)
+	res, err := restore.ReadBack(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -86,7 +85,7 @@ func (v *verifyOptions) run(ctx context.Context, s *command.Session) (err error)
 }
 
 // namedOrigin returns the origin that the flags name; the zero one without them.
-func (v *verifyOptions) namedOrigin(s *command.Session) (o readback.Origin, err error) {
+func (v *verifyOptions) namedOrigin(s *command.Session) (o restore.Origin, err error) {
 	flags := command.Variables(v.originFlags())
 	if !s.Given(flags...) {
 		return o, nil
@@ -115,7 +114,7 @@ func (v *verifyOptions) namedOrigin(s *command.Session) (o readback.Origin, err 
 }
 
 // findRestoredMembers surveys the cluster, and chooses the members to verify.
-func findRestoredMembers(ctx context.Context, s *command.Session, o *readback.Options) (err error) {
+func findRestoredMembers(ctx context.Context, s *command.Session, o *restore.ReadbackOptions) (err error) {
 	if o.Access, err = s.ReadAccess(); err != nil {
 		return err
 	}
@@ -138,7 +137,7 @@ func findRestoredMembers(ctx context.Context, s *command.Session, o *readback.Op
 	return err
 }
 
-func readbackPage(p *term.Page, res readback.Result) {
+func readbackPage(p *term.Page, res restore.ReadbackResult) {
 	proof := "none after the snapshot"
 	if res.ProvenAt > 0 {
 		proof = fmt.Sprintf("HashKV at revision %d matches what a member reported", res.ProvenAt)
@@ -159,13 +158,13 @@ func readbackPage(p *term.Page, res readback.Result) {
 	p.Table(t)
 	for _, m := range res.Members {
 		for _, key := range m.Examples {
-			p.Line("Differs on %s: %s", screen.Visible([]byte(m.Name), false), screen.KeyFormat{}.Shorten(key))
+			p.Line("Differs on %s: %s", command.EscapeBytes([]byte(m.Name), false), command.KeyFormat{}.Shorten(key))
 		}
 	}
 }
 
 // readbackVerdict returns the worst result of any member.
-func (v *verifyOptions) readbackVerdict(s *command.Session, res readback.Result) error {
+func (v *verifyOptions) readbackVerdict(s *command.Session, res restore.ReadbackResult) error {
 	var unread, unknown error
 	for _, m := range res.Members {
 		switch {
@@ -187,7 +186,7 @@ func (v *verifyOptions) readbackVerdict(s *command.Session, res readback.Result)
 }
 
 // diffCommand returns the command that compares the origin with the present keys of the same cluster.
-func (v *verifyOptions) diffCommand(s *command.Session, o readback.Origin) hint.Text {
+func (v *verifyOptions) diffCommand(s *command.Session, o restore.Origin) hint.Text {
 	return hint.F("{steward keys diff --live --from-id %s --from-revision %d %s %s}", o.Snapshot, o.Revision,
 		s.CommonArgs(), s.Repeat(&v.point.Without))
 }

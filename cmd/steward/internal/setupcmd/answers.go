@@ -11,15 +11,14 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/store/awskeys"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
@@ -55,7 +54,7 @@ func (u *setupRun) readConfig(ctx context.Context) (err error) {
 	if err != nil {
 		return fail.Hint(err, fail.AdviceOf(err).Or(hint.F("correct it, or set it aside: {steward setup --undo}")))
 	}
-	u.enrollment = provision.Enrollment{Host: command.Hostname(), Before: u.before}
+	u.enrollment = setup.Enrollment{Host: command.Hostname(), Before: u.before}
 	if err := u.choosePrimary(); err != nil {
 		return err
 	}
@@ -133,7 +132,7 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 			return err
 		}
 	}
-	u.etcd = lineage.ClusterOf(members[0], 0, command.Hostname())
+	u.etcd = timeline.ClusterOf(members[0], 0, command.Hostname())
 	u.Note("etcd %s at %s: cluster %s, %s", members[0].Version, strings.Join(cl.Endpoints, ", "),
 		u.etcd.ID, term.Counted(len(members[0].Members), "member", "members"))
 
@@ -141,21 +140,21 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 	a.Cluster, a.Username = cl.Name, cl.Username
 	// The daemon may be unable to read etcd's settings. Then it assumes loopback.
 	assumed := []string{"http://127.0.0.1:2379"}
-	if cl.TLS != (config.TLS{}) {
+	if cl.TLS != (host.ClientTLS{}) {
 		assumed = []string{"https://127.0.0.1:2379"}
 	}
 	if !slices.Equal(cl.Endpoints, assumed) || u.EtcdName() != "" || u.Given(&u.Flags.Endpoints) {
 		a.Endpoints = cl.Endpoints
 	}
 	if cl.Username != "" && (cl.PasswordFile == "" || u.isPassed("clusters[0].password_file")) &&
-		!endpoint.SecondPasswordIn(etcd.DialOptions).IsAccepted() {
+		!probe.SecondPasswordIn(etcd.DialOptions).IsAccepted() {
 		a.Password = []byte(etcd.Password + "\n")
 	}
 	return u.passClientFiles(cl.TLS)
 }
 
 // passClientFiles makes etcd's client files credentials, unless the configuration names them.
-func (u *setupRun) passClientFiles(files config.TLS) (err error) {
+func (u *setupRun) passClientFiles(files host.ClientTLS) (err error) {
 	passed, named := false, files.ServerName != ""
 	for _, field := range []string{"clusters[0].tls.ca", "clusters[0].tls.cert", "clusters[0].tls.key"} {
 		passed = passed || u.isPassed(field)
@@ -244,7 +243,7 @@ func (u *setupRun) askValue(ctx context.Context, flag *string, prompt string) er
 
 func (u *setupRun) askServer(ctx context.Context) error {
 	s3 := u.Config.S3
-	if ability.OfURL(u.Config.Store).Settings != ability.S3 || s3.Endpoint != "" || s3.Region != "" {
+	if store.AbilitiesOfURL(u.Config.Store).Settings != store.S3Block || s3.Endpoint != "" || s3.Region != "" {
 		return nil
 	}
 	if err := u.askFlag(ctx, &u.Flags.S3Endpoint, "URL of the S3 server (empty: AWS):"); err != nil {
@@ -263,12 +262,12 @@ func (u *setupRun) askServer(ctx context.Context) error {
 // have an operator's keys, with more rights. Without any, the role of an EC2 instance remains.
 func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	a := &u.answers
-	if login := ability.OfURL(a.Store).Settings; login == ability.Azure {
+	if login := store.AbilitiesOfURL(a.Store).Settings; login == store.AzureBlock {
 		return u.findAzureLogin()
-	} else if login != ability.S3 {
+	} else if login != store.S3Block {
 		return nil
 	}
-	found, place := awskeys.Find(ctx, u.Config.S3.Profile)
+	found, place := store.FindAWSKeys(ctx, u.Config.S3.Profile)
 	if a.Endpoint == "" {
 		a.Region = cmp.Or(a.Region, found.Region)
 	}
@@ -276,24 +275,24 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	switch {
 	case u.typed.keys.ID != "":
 		a.Keys = u.typed.keys
-	case a.Keys != provision.Keys{}: // of an earlier try; standard input cannot be read again
+	case a.Keys != setup.Keys{}: // of an earlier try; standard input cannot be read again
 	case u.Given(&u.options.keysFile):
 		text, err := u.ReadFile(ctx, &u.options.keysFile, command.MaxCodeText)
 		if err != nil {
 			return err
 		}
-		if a.Keys, err = provision.ParseKeys(text); err != nil {
+		if a.Keys, err = setup.ParseKeys(text); err != nil {
 			return u.Usage("--s3-keys-file: %v", err)
 		}
 	case !profile && strings.HasPrefix(u.originOf("s3.access_key_id_file"), config.DefaultPath):
-	case !profile && stored != provision.Keys{}:
+	case !profile && stored != setup.Keys{}:
 		a.Keys = stored
 	case found.SessionToken != "":
 		return fail.Refused(fmt.Errorf("the S3 keys in %s are temporary: backups would stop when they expire",
 			place), "pass permanent keys with --s3-keys-file FILE")
 	case found.AccessKeyID != "":
 		u.Note("using the S3 keys in %s", place)
-		a.Keys = provision.Keys{ID: found.AccessKeyID, Secret: found.SecretAccessKey}
+		a.Keys = setup.Keys{ID: found.AccessKeyID, Secret: found.SecretAccessKey}
 	case profile:
 		return u.Usage("no keys found in %s", place)
 	case u.Interactive():

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/internal/backup/azure"
-	"etcd-steward/internal/config"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 )
 
 // findAzureLogin chooses the daemon's login. A secret becomes a credential, unless the configuration names
@@ -20,7 +20,7 @@ func (u *setupRun) findAzureLogin() error {
 	if err != nil {
 		return err
 	}
-	u.answers.Azure = &provision.AzureLogin{Azure: u.Config.Azure}
+	u.answers.Azure = &setup.AzureLogin{Azure: u.Config.Azure}
 	named := func(field string) bool { return strings.HasPrefix(u.originOf(field), config.DefaultPath) }
 	if !named("azure.key_file") && !named("azure.sas_token_file") {
 		u.answers.Azure.Secret = sc.Azure.Secret
@@ -32,7 +32,7 @@ func (u *setupRun) findAzureLogin() error {
 }
 
 func describeToken(token string) string {
-	if _, end := azure.Validity(token); !end.IsZero() {
+	if _, end := store.SASValidity(token); !end.IsZero() {
 		return "the SAS token expires at " + end.Format(time.RFC3339) + ", and backups stop then (docs/backup/azure.md)"
 	}
 	return "the SAS token has no date: steward cannot warn before its stored access policy expires"

@@ -5,14 +5,14 @@ import (
 	"errors"
 	"fmt"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -28,7 +28,7 @@ func showCard(ctx context.Context, c *command.Call) error {
 		return fail.New(fail.Usage, fmt.Errorf("no store configured in %s", config.DefaultPath),
 			hint.F("{steward setup}"))
 	}
-	if _, err := (provision.Machine{Root: "/"}).ShareProxy(); err != nil {
+	if _, err := (setup.Machine{Root: "/"}).ShareProxy(); err != nil {
 		return err
 	}
 	s := &command.Session{Call: c, Config: cfg}
@@ -55,22 +55,22 @@ func (r *setupResult) addCard(ctx context.Context, s *command.Session, in *repo.
 }
 
 // recoveryCard returns this master's card. The store says whether a node kit exists.
-func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (card provision.Card, err error) {
+func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (card setup.Card, err error) {
 	card.Config = s.Config
 	if card.Cluster, err = s.Cluster(); err != nil {
 		return card, err
 	}
-	listed, err := roster.Hosts(ctx, r.Documents())
+	listed, err := coord.RosterHosts(ctx, r.Documents())
 	if err != nil {
 		return card, err
 	}
-	card.Masters = provision.SortHosts(ctx, r, listed).Masters
+	card.Masters = setup.SortHosts(ctx, r, listed).Masters
 	line, _ := s.Config.PublicKey()
 	if own, bad := trust.ParsePin(line); bad == nil && len(card.Masters) == 0 {
 		card.Masters = []trust.Pin{own}
 	}
-	_, err = kits.Of(r.Documents()).Find(ctx, command.Hostname(), "")
-	card.NoKit = errors.Is(err, kits.ErrNone) || errors.Is(err, trust.ErrUntrusted)
+	_, err = kit.StoreOf(r.Documents()).Find(ctx, command.Hostname(), "")
+	card.NoKit = errors.Is(err, kit.ErrNoKit) || errors.Is(err, trust.ErrUntrusted)
 	if err != nil && !card.NoKit {
 		return card, err
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
@@ -20,22 +20,22 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 	if err != nil {
 		return err
 	}
-	files, err := provision.ReadCard(text)
+	files, err := setup.ReadCard(text)
 	if err != nil {
 		return fail.New(fail.Usage, fmt.Errorf("%s: %w", path, err),
 			hint.F("a master that is left prints it again: {steward setup --card}"))
 	}
-	m, result := provision.Machine{Root: "/", Now: time.Now()}, setupResult{DryRun: c.Flags.DryRun}
+	m, result := setup.Machine{Root: "/", Now: time.Now()}, setupResult{DryRun: c.Flags.DryRun}
 	changes, err := m.Compare(files)
 	if err != nil {
 		return err
 	}
 	for _, change := range changes {
 		switch change.Action {
-		case provision.Replace:
+		case setup.Replace:
 			return fail.Refused(fmt.Errorf("%s exists, and differs from the card", change.Path),
 				hint.F("to use the card instead, first: %s", hint.MoveAside(change.Path)))
-		case provision.Create:
+		case setup.Create:
 			result.Files, result.Changed = append(result.Files, change), true
 		default: // setup has given it to the daemon
 		}

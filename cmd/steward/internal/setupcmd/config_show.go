@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -67,7 +67,7 @@ func configShow(_ context.Context, s *command.Session) error {
 		if cfg.Store == "" {
 			s.Note("no store is configured: --store URL, or store: in the file")
 		}
-		if name := cfg.KeysVariable(); name != "" && ability.OfURL(cfg.Store).Settings == ability.S3 {
+		if name := cfg.KeysVariable(); name != "" && store.AbilitiesOfURL(cfg.Store).Settings == store.S3Block {
 			s.Note("the store's keys come from the environment: %s", name)
 		}
 		for i := range cfg.Clusters {

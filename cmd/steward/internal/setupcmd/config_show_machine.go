@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -30,10 +30,10 @@ type shownMachine struct {
 
 // shownPlace is where an etcd can be set up.
 type shownPlace struct {
-	Kind host.Kind  `json:"kind"`
-	File string     `json:"file"`
-	Why  string     `json:"why"`
-	PKI  *setup.PKI `json:"certificates,omitempty"`
+	Kind host.Kind    `json:"kind"`
+	File string       `json:"file"`
+	Why  string       `json:"why"`
+	PKI  *control.PKI `json:"certificates,omitempty"`
 }
 
 type shownEtcd struct {
@@ -96,7 +96,7 @@ func showMachine(m *host.Machine) shownMachine {
 			out.Owner.Commands[string(op)] = o.Native(op)
 		}
 	}
-	for _, p := range setup.Slots(m) {
+	for _, p := range control.Slots(m) {
 		out.Places = append(out.Places, shownPlace{Kind: p.Kind, File: p.File, Why: p.Why, PKI: p.PKI})
 	}
 	for _, p := range m.Problems {
@@ -193,10 +193,10 @@ func (s shownMachine) printFields(p *term.Page, now time.Time) {
 		}
 		places = append(places, "etcd as "+string(place.Kind)+", "+place.File+" ("+place.Why+pki+")")
 	}
-	fields = append(fields, screen.Repeated("Control plane", parts)...)
-	fields = append(fields, screen.Repeated("Distribution", commands)...)
-	fields = append(fields, screen.Repeated("Prepared for", places)...)
-	fields = append(fields, screen.Repeated("Problems", s.Problems)...)
+	fields = append(fields, command.RepeatedFields("Control plane", parts)...)
+	fields = append(fields, command.RepeatedFields("Distribution", commands)...)
+	fields = append(fields, command.RepeatedFields("Prepared for", places)...)
+	fields = append(fields, command.RepeatedFields("Problems", s.Problems)...)
 	if len(s.Missed) > 0 {
 		fields = append(fields, "Way out", strings.Join(s.Missed, ", ")+": "+host.WayOut)
 	}
@@ -238,7 +238,7 @@ func (e shownEtcd) fields(now time.Time) []string {
 		"  Unclear", e.unclear(),
 		"  Not changed", e.ReadOnly,
 		"  Problem", e.Problem,
-	}, screen.Repeated("  Certificates", certificates)...)
+	}, command.RepeatedFields("  Certificates", certificates)...)
 }
 
 // unclear returns the settings that cannot be determined from files, by their reasons.

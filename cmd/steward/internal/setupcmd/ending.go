@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/backup/ability"
+	"etcd-steward/cmd/internal/setup"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -131,7 +131,7 @@ func pinFields(label string, pins []trust.Pin) []string {
 	for _, pin := range pins {
 		lines = append(lines, pin.String())
 	}
-	return screen.Repeated(label, lines)
+	return command.RepeatedFields(label, lines)
 }
 
 // printEarlierHosts says who needs a new code, and that it takes nobody's trust away.
@@ -165,11 +165,11 @@ func (u *setupRun) printThingsToKeep(p *term.Page) {
 	if r.leavesOut {
 		p.Line("- The files that the card lists at its top. They are NOT IN THE BACKUPS.")
 	}
-	if ability.OfURL(r.Store).Settings == ability.S3 {
+	if store.AbilitiesOfURL(r.Store).Settings == store.S3Block {
 		p.Line("- S3 keys that can read the backups, or a way to issue them.")
 	}
 	if l := u.answers.Azure; l != nil {
-		p.Line("- For the store: %s.", provision.AzureSecret(l.Azure))
+		p.Line("- For the store: %s.", setup.AzureSecret(l.Azure))
 	}
 	switch {
 	case r.Code != "":

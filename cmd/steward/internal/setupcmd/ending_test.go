@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 )
 
@@ -31,7 +31,7 @@ func firstMaster(store string) *setupRun {
 		options: &setupOptions{},
 		result: setupResult{
 			Changed: true, Store: store, Cluster: "main", Backup: "01MB5XSVS02DVRH3KGPCPFWB31", Revision: 1,
-			Recipients: []string{"age1" + strings.Repeat("q", 58)}, Identity: provision.DefaultIdentity,
+			Recipients: []string{"age1" + strings.Repeat("q", 58)}, Identity: setup.DefaultIdentity,
 			Join: "steward setup --join --store " + store + " --s3-endpoint https://s3.example.org:9000",
 			Code: testCode, Card: testCard, Masters: []trust.Pin{{Host: "m1"}},
 			Retention: retentionResult{Policy: strings.Repeat("7 daily, ", 10)},
@@ -60,7 +60,7 @@ func lastScreen(t *testing.T, u *setupRun, below int) string {
 }
 
 func TestLastScreenHasWhatToKeep(t *testing.T) {
-	const move, newCode = "Move " + provision.DefaultIdentity, "Join code: " + testCode
+	const move, newCode = "Move " + setup.DefaultIdentity, "Join code: " + testCode
 	for name, c := range map[string]struct {
 		change func(*setupRun)
 		want   []string
@@ -103,7 +103,7 @@ func TestLaterRunsAreShort(t *testing.T) {
 		"join":     {func(u *setupRun) { u.options.join = true }, "steward setup --pin"},
 		"heal":     {func(u *setupRun) { u.answers.Heal = new(true) }, "Healing:  on"},
 		"setting":  {func(*setupRun) {}, "steward setup --card"},
-		"identity": {func(u *setupRun) { u.result.Identity = provision.DefaultIdentity }, "Move the identity"},
+		"identity": {func(u *setupRun) { u.result.Identity = setup.DefaultIdentity }, "Move the identity"},
 		"CA key":   {func(u *setupRun) { u.options.join, u.result.leavesOut = true, true }, "NOT IN THE BACKUPS"},
 		"prune":    {func(u *setupRun) { u.result.Retention.Problem = "denied" }, "not removed yet: denied"},
 	} {

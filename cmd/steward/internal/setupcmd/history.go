@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 )
 
@@ -29,13 +29,13 @@ func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
 	if _, err := r.Signers().Apply(ctx); err != nil {
 		return err
 	}
-	h, err := lineage.Read(ctx, r, catalog)
+	h, err := timeline.ReadHistory(ctx, r, catalog)
 	if err != nil {
 		return err
 	}
 	// The revision must be newer than the marks that it is compared with.
-	if c, ok := lineage.Ask(ctx, u.lookAtEtcd, command.Hostname()); ok {
-		if err := h.Yield(ctx, c, h.Cause(c), cmp.Or(u.Pace.Grace, lineage.Grace)); err != nil {
+	if c, ok := timeline.AskCluster(ctx, u.lookAtEtcd, command.Hostname()); ok {
+		if err := h.Yield(ctx, c, h.Cause(c), cmp.Or(u.Pace.Grace, timeline.LiveGrace)); err != nil {
 			return err
 		}
 	}
@@ -43,7 +43,7 @@ func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
 }
 
 // admitSecondary refuses the repository of another cluster. It writes nothing: nobody has been asked yet.
-func (u *setupRun) admitSecondary(ctx context.Context, name string, live lineage.Cluster) error {
+func (u *setupRun) admitSecondary(ctx context.Context, name string, live timeline.Cluster) error {
 	r, err := u.openCluster(ctx, name)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (u *setupRun) admitSecondary(ctx context.Context, name string, live lineage
 	if err != nil || !claimed {
 		return err
 	}
-	h, err := lineage.Read(ctx, r, catalog)
+	h, err := timeline.ReadHistory(ctx, r, catalog)
 	if err != nil {
 		return err
 	}
@@ -66,11 +66,11 @@ func (u *setupRun) checkHistory(ctx context.Context, r *repo.Repo) error {
 	if err != nil {
 		return err
 	}
-	h, err := lineage.Read(ctx, r, catalog)
+	h, err := timeline.ReadHistory(ctx, r, catalog)
 	if err != nil {
 		return err
 	}
-	c, ok := lineage.Ask(ctx, u.lookAtEtcd, command.Hostname())
+	c, ok := timeline.AskCluster(ctx, u.lookAtEtcd, command.Hostname())
 	if !ok || h.Cause(c) == "" {
 		return nil
 	}

@@ -6,10 +6,10 @@ import (
 	"errors"
 
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -65,7 +65,7 @@ func (u *setupRun) chooseJanitor(context.Context) error {
 	u.answers.Cluster, u.answers.Janitor = cl.Name, true
 	for _, etcd := range u.options.secondaries {
 		u.answers.Secondaries = append(u.answers.Secondaries,
-			provision.Secondary{Cluster: config.SecondaryName(cl.Name, etcd), Etcd: etcd})
+			setup.Secondary{Cluster: config.SecondaryName(cl.Name, etcd), Etcd: etcd})
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := provision.Files(u.answers, current)
+	files, err := setup.Files(u.answers, current)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 		return err
 	}
 	u.result.Changed = len(u.result.Files) > 0 || u.enrollment.ChangesRoster() ||
-		u.service != provision.Service{Enabled: true, Active: true}
+		u.service != setup.Service{Enabled: true, Active: true}
 	if !u.result.Changed {
 		return nil
 	}
@@ -121,10 +121,10 @@ func (u *setupRun) installJanitor(ctx context.Context) error {
 	if err := u.Confirm(ctx, "Proceed?"); err != nil {
 		return err
 	}
-	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+	if err := setup.MarkPending(ctx, u.before.Trust.RosterKey); err != nil {
 		return err
 	}
-	if err := provision.StopWatcher(ctx); err != nil {
+	if err := setup.StopWatcher(ctx); err != nil {
 		return err
 	}
 	return u.machine.Apply(u.result.Files)
@@ -160,8 +160,8 @@ func (u *setupRun) proveJanitor(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if err := provision.Start(ctx); err != nil {
+	if err := setup.StartDaemon(ctx); err != nil {
 		return err
 	}
-	return provision.Finish()
+	return setup.ClearPending()
 }

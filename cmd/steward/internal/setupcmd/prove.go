@@ -3,16 +3,16 @@ package setupcmd
 import (
 	"context"
 
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
 )
 
-// thisMaster is the [provision.Master] that setup runs on.
+// thisMaster is the [setup.Master] that setup runs on.
 type thisMaster struct {
 	*command.Session
 	repo *repo.Repo
@@ -22,11 +22,11 @@ func (m thisMaster) Daemon(ctx context.Context) *status.Cluster {
 	return status.Ask(ctx, m.Config.Listen).Cluster(m.Config.Clusters[0].Name)
 }
 
-func (m thisMaster) NewestBackup(ctx context.Context) (*manifest.Manifest, error) {
+func (m thisMaster) NewestBackup(ctx context.Context) (*object.Manifest, error) {
 	return command.NewestManifest(ctx, m.repo)
 }
 
-func (m thisMaster) TakeBackup(ctx context.Context) (*manifest.Manifest, error) {
+func (m thisMaster) TakeBackup(ctx context.Context) (*object.Manifest, error) {
 	return backupcmd.Create(ctx, m.Session)
 }
 
@@ -47,7 +47,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	m, code, err := provision.Proof{
+	m, code, err := setup.Proof{
 		Master: thisMaster{u.Session, r}, Config: u.Config, Repo: r, Enrollment: &u.enrollment,
 		Changed: out.Changed, Began: u.machine.Now,
 	}.Run(ctx)
@@ -55,9 +55,9 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 		return err
 	}
 	out.Code, out.Recipients = code, u.enrollment.Roster.Settings.Recipients
-	out.Masters, _ = roster.Hosts(ctx, r.Documents()) // an error must not lose the new code
-	_, _ = r.Signers().Apply(ctx)                     // a new roster says whose reports count
-	out.hosts = provision.SortHosts(ctx, r, out.Masters)
+	out.Masters, _ = coord.RosterHosts(ctx, r.Documents()) // an error must not lose the new code
+	_, _ = r.Signers().Apply(ctx)                          // a new roster says whose reports count
+	out.hosts = setup.SortHosts(ctx, r, out.Masters)
 	out.Store, out.Cluster = u.Config.Store, r.Cluster()
 	out.Backup, out.Revision, out.confirmation = m.ID, m.Database.Revision, m.Confirmation
 	out.Identity, out.Pinned = identityLeft(u.StateDir(), out.Recipients), r.Trust().Decided()
@@ -68,5 +68,5 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	if err != nil {
 		u.Warn("no recovery card: %v", err)
 	}
-	return provision.Finish()
+	return setup.ClearPending()
 }

@@ -11,9 +11,9 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/roster"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
@@ -21,7 +21,7 @@ import (
 )
 
 // checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
-func checkPlugins(m provision.Machine, recipients []string) error {
+func checkPlugins(m setup.Machine, recipients []string) error {
 	all, err := envelope.ParseRecipients(recipients)
 	for _, r := range all {
 		plugin, ok := r.(interface{ Name() string })
@@ -39,7 +39,7 @@ func checkPlugins(m provision.Machine, recipients []string) error {
 }
 
 // chooseSettings returns the settings that the other masters will share.
-func (u *setupRun) chooseSettings(ctx context.Context) (s roster.Settings, err error) {
+func (u *setupRun) chooseSettings(ctx context.Context) (s coord.RosterSettings, err error) {
 	s.LockMode, s.LockDays = u.Config.S3.ObjectLock.Mode, u.Config.S3.ObjectLock.Days
 	s.Recipients, err = u.chooseRecipients(ctx)
 	if u.Config.Encryption.RecipientsFile == "" || u.isPassed("encryption.recipients") {
@@ -70,7 +70,7 @@ func (u *setupRun) chooseRecipients(ctx context.Context) (keys []string, err err
 	err = u.askUntilValid(ctx, term.Ask, "Public keys that can read backups (age1...; empty: create an identity):",
 		func(text string) (err error) {
 			if keys = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(keys) == 0 {
-				keys, err = u.newIdentity(provision.DefaultIdentity)
+				keys, err = u.newIdentity(setup.DefaultIdentity)
 			} else {
 				_, err = envelope.ParseRecipients(keys)
 			}
@@ -96,7 +96,7 @@ func (u *setupRun) newIdentity(name string) (keys []string, err error) {
 		var id *age.X25519Identity
 		if id, err = age.GenerateX25519Identity(); err == nil {
 			text := fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id)
-			ids, u.identity = []age.Identity{id}, []provision.File{provision.Secret(name, text)}
+			ids, u.identity = []age.Identity{id}, []setup.File{setup.Secret(name, text)}
 		}
 	}
 	for _, id := range ids {
@@ -111,7 +111,7 @@ func (u *setupRun) newIdentity(name string) (keys []string, err error) {
 
 // identityLeft returns the file of a new identity if it is still on this master, and opens new backups.
 func identityLeft(dir string, recipients []string) string {
-	for _, f := range provision.IdentitiesLeft(dir) {
+	for _, f := range setup.IdentitiesLeft(dir) {
 		if envelope.HoldsRecipient(recipients, f.Identities) {
 			return f.Path
 		}

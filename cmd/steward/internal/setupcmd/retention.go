@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -33,7 +33,7 @@ func (u *setupRun) joinRetention(ctx context.Context) error {
 		return nil
 	}
 	a := &u.answers
-	a.Retention = map[string]provision.Retention{}
+	a.Retention = map[string]setup.Retention{}
 	err := u.joinRetentionOf(ctx, a.Cluster, &u.before.Clusters[0])
 	for _, s := range a.Secondaries {
 		own, _ := u.before.Cluster(s.Cluster)
@@ -65,9 +65,9 @@ func (u *setupRun) joinRetentionOf(ctx context.Context, name string, own *config
 		}
 		own = &defaults.Clusters[0]
 	}
-	offered := provision.Retention{Policy: first.Policy(), Timezone: first.Timezone}
-	joined := provision.JoinRetention(own, offered, isNew, u.answers.Janitor)
-	if joined != provision.RetentionOf(own) {
+	offered := setup.Retention{Policy: first.Policy(), Timezone: first.Timezone}
+	joined := setup.JoinRetention(own, offered, isNew, u.answers.Janitor)
+	if joined != setup.RetentionOf(own) {
 		u.answers.Retention[name] = joined
 		u.Note("retention of cluster %s, from %s: %s (%s)", name, first.Host, joined.Policy, joined.Timezone)
 	}

@@ -7,15 +7,14 @@ import (
 	"strings"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/ability"
 )
 
 // typedAnswers are what a person has typed about the store. Only the store can tell a typo in them.
 type typedAnswers struct {
 	flags []typedFlag // the store is the first
-	keys  provision.Keys
+	keys  setup.Keys
 }
 
 // A typedFlag is a question whose answer is the value of a flag.
@@ -60,12 +59,12 @@ func (u *setupRun) askAgain(ctx context.Context, problem error) (isAsked bool, e
 	if isOfKeys {
 		u.Note("The server refuses these S3 keys. Is there a typo in them?")
 	}
-	kind := ability.OfURL(u.Config.Store).Settings
+	kind := store.AbilitiesOfURL(u.Config.Store).Settings
 	for _, q := range flags {
 		if err := u.askValue(ctx, q.flag, keeping(q.prompt, *q.flag)); err != nil {
 			return true, err
 		}
-		if ability.OfURL(u.Config.Store).Settings != kind {
+		if store.AbilitiesOfURL(u.Config.Store).Settings != kind {
 			return true, u.askOtherKind(ctx)
 		}
 	}
@@ -81,7 +80,7 @@ func (u *setupRun) askOtherKind(ctx context.Context) error {
 		u.Withdraw(q.flag)
 	}
 	u.typed = typedAnswers{flags: u.typed.flags[:1]}
-	u.answers.Keys = provision.Keys{}
+	u.answers.Keys = setup.Keys{}
 	u.answers.StoreCA = nil
 	if err := u.Reconfigure(); err != nil {
 		return err

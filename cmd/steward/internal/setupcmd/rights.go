@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"etcd-steward/cmd/internal/backup/pruning"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
@@ -28,7 +28,7 @@ func (u *setupRun) testReading(ctx context.Context) error {
 // read backups are at hand, and often still in the environment.
 func (u *setupRun) keepHardened(ctx context.Context) error {
 	keys := u.answers.Keys
-	if keys == (provision.Keys{}) || keys == u.machine.StoredKeys() || !pruning.WasDenied(ctx, u.repo) {
+	if keys == (setup.Keys{}) || keys == u.machine.StoredKeys() || !pruning.WasDenied(ctx, u.repo) {
 		return nil
 	}
 	var rights []string

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -18,7 +18,7 @@ import (
 func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 	e := &u.enrollment
 	if !u.options.join {
-		err := e.Lead(ctx, u.repo, provision.LeadOptions{
+		err := e.Lead(ctx, u.repo, setup.LeadOptions{
 			NewCode: u.options.newCode, PendingKey: u.service.RosterKey, JoinCommand: u.joinCommand(),
 			Settings: u.chooseSettings,
 		})
@@ -34,20 +34,20 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 	return err
 }
 
-func (u *setupRun) readJoinCode(ctx context.Context) (code provision.Code, err error) {
+func (u *setupRun) readJoinCode(ctx context.Context) (code setup.JoinCode, err error) {
 	if u.Given(&u.options.codeFile) {
 		text, err := u.ReadFile(ctx, &u.options.codeFile, command.MaxCodeText)
 		if err != nil {
 			return code, err
 		}
-		return provision.ParseCode(text)
+		return setup.ParseJoinCode(text)
 	}
 	if !u.Interactive() {
 		return code, fail.New(fail.Usage, errors.New("no join code: stdin is not a terminal"), "add --code-file FILE")
 	}
 	const prompt = "Join code (printed on the first master; input is hidden):"
 	err = u.askUntilValid(ctx, term.AskSecret, prompt, func(text string) (err error) {
-		code, err = provision.ParseCode(text)
+		code, err = setup.ParseJoinCode(text)
 		return err
 	})
 	return code, err

@@ -10,14 +10,12 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/backup/settings"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -26,34 +24,34 @@ import (
 type setupRun struct {
 	*command.Session
 	options *setupOptions
-	machine provision.Machine
-	service provision.Service
+	machine setup.Machine
+	service setup.Service
 	// before is the configuration without flags. The enrollment shares it.
 	before  *config.Config
-	answers provision.Answers
+	answers setup.Answers
 	typed   typedAnswers
 	// identity is the file of a new identity, if one is created.
-	identity   []provision.File
-	etcd       lineage.Cluster
+	identity   []setup.File
+	etcd       timeline.Cluster
 	lookAtEtcd func(context.Context) (*probe.View, error)
 	// unprotected ends the command after its result, whose join code must not be lost.
 	unprotected error
 	// repo is nil until the directory of a new store is created.
 	repo       *repo.Repo
-	enrollment provision.Enrollment
+	enrollment setup.Enrollment
 	result     setupResult
 	// masters are those of the roster that have published their settings.
-	masters           []settings.Master
+	masters           []repo.MasterSettings
 	isNewInstallation bool
 }
 
 // setupResult is the answer of `steward setup`.
 type setupResult struct {
-	Changed bool               `json:"changed"`
-	DryRun  bool               `json:"dry_run,omitempty"`
-	Files   []provision.Change `json:"files,omitempty"`
-	Store   string             `json:"store,omitempty"`
-	Cluster string             `json:"cluster,omitempty"`
+	Changed bool           `json:"changed"`
+	DryRun  bool           `json:"dry_run,omitempty"`
+	Files   []setup.Change `json:"files,omitempty"`
+	Store   string         `json:"store,omitempty"`
+	Cluster string         `json:"cluster,omitempty"`
 	// Backup is the newest one, and Revision its revision.
 	Backup     object.SnapshotID `json:"backup,omitempty"`
 	Revision   object.Revision   `json:"revision,omitempty"`
@@ -70,11 +68,11 @@ type setupResult struct {
 	// LeftOut are those that get no backups from it.
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
 	// Lacking has the files of a new master that got no URLs.
-	Lacking provision.Lacking `json:"urls_missing,omitzero"`
+	Lacking setup.Lacking `json:"urls_missing,omitzero"`
 
-	confirmation manifest.Confirmation // of Backup
+	confirmation object.Confirmation // of Backup
 
-	hosts provision.Hosts // Masters, sorted
+	hosts setup.Hosts // Masters, sorted
 	// leavesOut says that the card names files which no backup has.
 	leavesOut bool
 }
@@ -106,7 +104,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := provision.Files(u.answers, current)
+	files, err := setup.Files(u.answers, current)
 	if err != nil {
 		return err
 	}
@@ -119,7 +117,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 		return err
 	}
 	u.result.Changed = len(u.result.Files) > 0 || u.enrollment.ChangesRoster() ||
-		u.service != provision.Service{Enabled: true, Active: true}
+		u.service != setup.Service{Enabled: true, Active: true}
 	if u.result.Changed {
 		if err := u.previewChanges("enable and restart stewardd"); err != nil {
 			return err
@@ -155,7 +153,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 
 // applyChanges writes no file until the store has passed its test.
 func (u *setupRun) applyChanges(ctx context.Context) error {
-	var dirs, files []provision.Change
+	var dirs, files []setup.Change
 	for _, c := range u.result.Files {
 		if c.Mode.IsDir() {
 			dirs = append(dirs, c)
@@ -163,7 +161,7 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 			files = append(files, c)
 		}
 	}
-	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+	if err := setup.MarkPending(ctx, u.before.Trust.RosterKey); err != nil {
 		return err
 	}
 	if err := u.machine.Apply(dirs); err != nil {
@@ -171,15 +169,15 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	}
 	if err := u.testStore(ctx); err != nil {
 		if !u.service.Pending {
-			_ = provision.Finish() // no file has changed; a mark that stays only costs a restart
+			_ = setup.ClearPending() // no file has changed; a mark that stays only costs a restart
 		}
 		return err
 	}
-	if err := provision.StopWatcher(ctx); err != nil {
+	if err := setup.StopWatcher(ctx); err != nil {
 		return err
 	}
 	if name, _ := filepath.Abs(u.options.newIdentity); u.Given(&u.options.newIdentity) {
-		if err := provision.NoteIdentity(u.StateDir(), name); err != nil {
+		if err := setup.NoteIdentity(u.StateDir(), name); err != nil {
 			return err
 		}
 	}
@@ -189,21 +187,21 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	if u.identity != nil {
 		u.Note("created the identity %s", u.identity[0].Path)
 	}
-	if err := provision.ForgetURLs(u.StateDir()); err != nil {
+	if err := setup.ForgetURLs(u.StateDir()); err != nil {
 		return err
 	}
-	return provision.Start(ctx)
+	return setup.StartDaemon(ctx)
 }
 
 func (u *setupRun) previewChanges(last string) error {
 	return u.Preview(func(p *term.Page) {
 		p.Line("")
 		for _, c := range u.result.Files {
-			if c.Action == provision.SetAside {
+			if c.Action == setup.SetAside {
 				p.Line("rename %s to %s", c.Path, c.Kept)
 				continue
 			}
-			if p.Wide || u.result.DryRun || c.Action == provision.Repair {
+			if p.Wide || u.result.DryRun || c.Action == setup.Repair {
 				p.Line("%s %s (%s:%s %04o)", c.Action, c.Path, c.Owner, c.Group, c.Mode.Perm())
 			} else {
 				p.Line("%s %s", c.Action, c.Path)
@@ -212,7 +210,7 @@ func (u *setupRun) previewChanges(last string) error {
 				p.Line("  keeping the old one as %s", c.Kept)
 			}
 			switch {
-			case c.Secret || c.Action == provision.Repair || !p.Wide && !u.result.DryRun:
+			case c.Secret || c.Action == setup.Repair || !p.Wide && !u.result.DryRun:
 			case c.Mode.Type() == fs.ModeSymlink:
 				p.Line("    -> %s", c.Content)
 			case strings.HasSuffix(c.Path, ".pem"):
@@ -269,10 +267,10 @@ func (u *setupRun) undoSetup(ctx context.Context) error {
 	if err := u.Confirm(ctx, "Stop taking backups on this master?"); err != nil {
 		return err
 	}
-	if err := provision.Stop(ctx); err != nil {
+	if err := setup.StopDaemon(ctx); err != nil {
 		return err
 	}
-	err := errors.Join(u.machine.Apply(u.result.Files), provision.Reload(ctx), provision.Finish())
+	err := errors.Join(u.machine.Apply(u.result.Files), setup.ReloadUnits(ctx), setup.ClearPending())
 	if err != nil {
 		return fmt.Errorf("stewardd is stopped: %w", err)
 	}

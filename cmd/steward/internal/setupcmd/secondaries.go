@@ -8,14 +8,13 @@ import (
 	"slices"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -83,8 +82,8 @@ func (u *setupRun) findSecondaries(ctx context.Context) error {
 		if known[e.Name] || !named && u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
 			continue
 		}
-		found := config.Reach(m, e)
-		s := provision.Secondary{
+		found := host.Reach(m, e)
+		s := setup.Secondary{
 			Cluster: config.SecondaryName(u.answers.Cluster, e.Name), Etcd: e.Name,
 			Endpoints: found.Endpoints, TLS: found.TLS,
 		}
@@ -104,20 +103,20 @@ func (u *setupRun) findSecondaries(ctx context.Context) error {
 }
 
 // configuredSecondary fills in what the configuration leaves to detection, which the daemon cannot do.
-func configuredSecondary(cfg *config.Config, cl *config.Cluster, m *host.Machine) provision.Secondary {
-	s := provision.Secondary{Cluster: cl.Name, Etcd: cl.Secondary, Endpoints: cl.Endpoints}
+func configuredSecondary(cfg *config.Config, cl *config.Cluster, m *host.Machine) setup.Secondary {
+	s := setup.Secondary{Cluster: cl.Name, Etcd: cl.Secondary, Endpoints: cl.Endpoints}
 	e := cfg.EtcdOf(cl, m)
 	if e == nil {
 		return s
 	}
 	if s.Etcd = e.Name; !cl.NamesTLS() {
-		s.TLS = config.Reach(m, e).TLS
+		s.TLS = host.Reach(m, e).TLS
 	}
 	return s
 }
 
 // testSecondary checks that an etcd answers, and that the daemon's keys can open a repository that admits it.
-func (u *setupRun) testSecondary(ctx context.Context, s provision.Secondary) error {
+func (u *setupRun) testSecondary(ctx context.Context, s setup.Secondary) error {
 	if len(s.Endpoints) == 0 {
 		return errors.New("its settings have no client URL")
 	}
@@ -137,7 +136,7 @@ func (u *setupRun) testSecondary(ctx context.Context, s provision.Secondary) err
 	if err != nil {
 		return err
 	}
-	live := lineage.ClusterOf(members[0], 0, command.Hostname())
+	live := timeline.ClusterOf(members[0], 0, command.Hostname())
 	u.Note("%s at %s: cluster %s, %s", s.Etcd, s.Endpoints[0], live.ID,
 		term.Counted(len(live.Members), "member", "members"))
 	if u.repo == nil { // the store's directory is yet to be created
@@ -159,7 +158,7 @@ type secondaryResult struct {
 	// Problem is why its backups are not proven.
 	Problem string `json:"problem,omitempty"`
 
-	confirmation manifest.Confirmation // of Backup
+	confirmation object.Confirmation // of Backup
 }
 
 type leftOutEtcd struct {
@@ -184,7 +183,7 @@ func (u *setupRun) proveSecondary(ctx context.Context, cl *config.Cluster, out *
 	ask := func(ctx context.Context) *status.Cluster {
 		return status.Ask(ctx, u.Config.Listen).Cluster(cl.Name)
 	}
-	if err := provision.AwaitCluster(ctx, ask, cl); err != nil {
+	if err := setup.AwaitCluster(ctx, ask, cl); err != nil {
 		return err
 	}
 	one := &command.Session{Call: u.Call.For(command.Target{Cluster: cl.Name}), Config: u.Config}

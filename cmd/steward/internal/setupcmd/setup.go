@@ -6,9 +6,9 @@ import (
 	"os"
 	"time"
 
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -83,9 +83,9 @@ func (o *setupOptions) run(ctx context.Context, c *command.Call) (err error) {
 	}
 	u := &setupRun{
 		Session: &command.Session{Call: c}, options: o,
-		machine: provision.Machine{Root: "/", Now: time.Now()}, result: setupResult{DryRun: c.Flags.DryRun},
+		machine: setup.Machine{Root: "/", Now: time.Now()}, result: setupResult{DryRun: c.Flags.DryRun},
 	}
-	switch u.service, err = provision.InspectService(ctx); {
+	switch u.service, err = setup.InspectService(ctx); {
 	case err != nil:
 		return err
 	case o.undo:

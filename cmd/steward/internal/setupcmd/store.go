@@ -10,12 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/internal/backup/ability"
-	"etcd-steward/internal/backup/nesting"
-	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/internal/fail"
 )
 
@@ -32,7 +30,7 @@ func (u *setupRun) openCluster(ctx context.Context, name string) (*repo.Repo, er
 	if err != nil {
 		return nil, err
 	}
-	if k := u.answers.Keys; k != (provision.Keys{}) {
+	if k := u.answers.Keys; k != (setup.Keys{}) {
 		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.Profile = k.ID, k.Secret, ""
 		sc.S3.SessionToken, sc.S3.KeyFiles = "", store.KeyFiles{}
 	}
@@ -48,7 +46,7 @@ func (u *setupRun) openCluster(ctx context.Context, name string) (*repo.Repo, er
 // that another master uses, is not created: its disk is not mounted.
 func (u *setupRun) readRepository(ctx context.Context) error {
 	_, err := os.Stat(store.Directory(u.Config.Store))
-	if ability.OfURL(u.Config.Store).Mounted && errors.Is(err, fs.ErrNotExist) && !u.options.join &&
+	if store.AbilitiesOfURL(u.Config.Store).Mounted && errors.Is(err, fs.ErrNotExist) && !u.options.join &&
 		u.Config.Store != u.before.Store {
 		return nil
 	}
@@ -65,7 +63,7 @@ func (u *setupRun) readRepository(ctx context.Context) error {
 // nameWholeStore replaces a repository's own URL: the daemon needs the directory above it, and so do further
 // etcds.
 func (u *setupRun) nameWholeStore() error {
-	given, whole := strings.TrimRight(u.Config.Store, "/"), nesting.StoreURL(u.repo.Store())
+	given, whole := strings.TrimRight(u.Config.Store, "/"), repo.StoreURL(u.repo.Store())
 	dir, own := store.Directory(given), u.repo.Store().String()
 	if given != own && (dir == "" || dir != store.Directory(own)) {
 		return nil

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/internal/fail"
-	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
 )
 
 func (u *setupRun) shareProxy(context.Context) (err error) {
@@ -24,14 +24,14 @@ func (u *setupRun) checkShare(context.Context) error {
 	if u.machine.LocksLocally(dir) {
 		u.Warn("other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
 	}
-	return provision.CheckShare(dir, u.result.DryRun)
+	return setup.CheckShare(dir, u.result.DryRun)
 }
 
 // warnOfLayout refuses nothing: the backups are of use also for a restore by hand.
 func (u *setupRun) warnOfLayout(context.Context) error {
 	m := u.Machine()
 	for i := range m.Etcds {
-		err := act.CheckLayout(m, &m.Etcds[i])
+		err := cluster.CheckLayout(m, &m.Etcds[i])
 		if err != nil {
 			u.Warn("a restore would refuse this machine: %v; %s", err, fail.HintOf(err))
 		}

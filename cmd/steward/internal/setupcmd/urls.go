@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/settings"
 )
 
 // readMasters finds out what the masters so far have chosen, before a successor's daemon replaces the
@@ -18,27 +18,27 @@ func (u *setupRun) readMasters(ctx context.Context) (err error) {
 		return nil
 	}
 	if u.isNewInstallation {
-		isUsed, err := provision.HasMasters(ctx, u.repo)
+		isUsed, err := setup.HasMasters(ctx, u.repo)
 		if u.isNewInstallation = !isUsed; err != nil {
 			return err
 		}
 	}
-	u.masters, err = settings.OfRoster(ctx, u.repo, u.enrollment.Roster.Hosts)
+	u.masters, err = repo.SettingsOfRoster(ctx, u.repo, u.enrollment.Roster.Hosts)
 	return err
 }
 
 // lackingURLs returns what a new master of a cluster lacks, unless the other masters are known to lack it
 // too. `steward recover` has a checklist of its own.
-func (u *setupRun) lackingURLs() provision.Lacking {
+func (u *setupRun) lackingURLs() setup.Lacking {
 	if u.service.Enabled && !u.service.Pending || u.isNewInstallation || u.Parent != nil {
-		return provision.Lacking{}
+		return setup.Lacking{}
 	}
 	l := u.machine.LackingURLs(u.Config)
 	isKnown := len(u.masters) > 0
-	if isKnown && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Notifies }) {
+	if isKnown && !slices.ContainsFunc(u.masters, func(m repo.MasterSettings) bool { return m.Notifies }) {
 		l.Notify = ""
 	}
-	if isKnown && !slices.ContainsFunc(u.masters, func(m settings.Master) bool { return m.Pings }) {
+	if isKnown && !slices.ContainsFunc(u.masters, func(m repo.MasterSettings) bool { return m.Pings }) {
 		l.Ping = ""
 	}
 	return l
@@ -46,8 +46,8 @@ func (u *setupRun) lackingURLs() provision.Lacking {
 
 // inheritedURLs returns the files with the URLs of the master that this one succeeds. A machine with a card
 // and without a kit gets them if the identity is at hand.
-func (u *setupRun) inheritedURLs(ctx context.Context) []provision.File {
-	urls, hasKit := provision.KeptURLs(u.StateDir(), u.repo)
+func (u *setupRun) inheritedURLs(ctx context.Context) []setup.File {
+	urls, hasKit := setup.KeptURLs(u.StateDir(), u.repo)
 	if !hasKit && !u.service.Enabled && u.before.Trust.RosterKey != "" && u.Parent == nil {
 		var err error
 		if urls, err = command.FindURLs(ctx, u.Silent(), command.Hostname()); err != nil {

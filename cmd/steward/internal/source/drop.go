@@ -8,26 +8,26 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/backup/keydrop"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
 )
 
 // emptiedBy is the factor of a drop that needs a decision. Keys can halve just because events expire.
 const emptiedBy = 10
 
-// A dropSearch is the result of keydrop.Find for a point.
+// A dropSearch is the result of checkup.FindKeyDrop for a point.
 type dropSearch struct {
 	of   point.Point
-	drop *keydrop.Drop
+	drop *checkup.KeyDrop
 	err  error
 }
 
 // findDrop searches once for each point, since that can take seconds.
-func (src *Source) findDrop(ctx context.Context, at *point.Located) (*keydrop.Drop, error) {
+func (src *Source) findDrop(ctx context.Context, at *point.Located) (*checkup.KeyDrop, error) {
 	ids, of := src.session.TypedIdentities, point.Point{Timeline: at.Timeline, Revision: at.Revision}
 	if src.searched.of != of && at.NeedIdentity(ids) == nil {
-		d, err := keydrop.Find(ctx, at, backup.ViewOptions{Repo: src.Repo, Identities: ids})
+		d, err := checkup.FindKeyDrop(ctx, at, backup.ViewOptions{Repo: src.Repo, Identities: ids})
 		src.searched = dropSearch{of, d, err}
 	}
 	return src.searched.drop, src.searched.err
@@ -81,9 +81,9 @@ func (src *Source) Warn(ctx context.Context, at *point.Located) {
 
 // wayBack returns the revision before a drop. It needs the snapshot from which its keys were counted if a
 // restore would begin with a later one: keys that a database has lost are not in its history.
-func wayBack(ctx context.Context, inv *inventory.Inventory, at *point.Located, before keydrop.Count,
+func wayBack(ctx context.Context, inv *timeline.Inventory, at *point.Located, before checkup.KeyCount,
 ) (a command.Answer, needsID bool) {
-	hasKeys := func(b inventory.Backup) bool {
+	hasKeys := func(b timeline.Backup) bool {
 		return b.Manifest != nil && (b.Manifest.Database.Revision < before.Revision ||
 			b.Manifest.Database.Revision == before.Revision && b.Manifest.Database.Keys == before.Keys)
 	}
@@ -91,7 +91,7 @@ func wayBack(ctx context.Context, inv *inventory.Inventory, at *point.Located, b
 	l, err := point.Locate(ctx, inv.Repo, point.Point{Timeline: at.Timeline, Revision: before.Revision},
 		point.Options{})
 	if err == nil {
-		if a.Snapshot = l.Snapshot.ID; hasKeys(inventory.Backup{Manifest: l.Snapshot}) {
+		if a.Snapshot = l.Snapshot.ID; hasKeys(timeline.Backup{Manifest: l.Snapshot}) {
 			return a, false
 		}
 	}

@@ -11,19 +11,18 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 )
 
 // A Search is a command that reads a part of the stored history, and names what it has left out.
 type Search struct {
 	Call *command.Call
-	Repo *past.Repo
+	Repo *keys.Repo
 	// With returns the command for the same keys or objects, with these flags.
 	With func(flags ...string) hint.Text
 }
@@ -33,7 +32,7 @@ const namedTimelines = 10
 
 // Conclude names what the spans, the oldest first, leave out of a window. A verdict that nothing was found
 // then says so too. bounds are the flags of the window.
-func (s Search) Conclude(ctx context.Context, w past.Window, spans []*point.Span, verdict error,
+func (s Search) Conclude(ctx context.Context, w keys.Window, spans []*point.Span, verdict error,
 	bounds ...command.Variable,
 ) error {
 	if s.Repo.View.Repo == nil || verdict != nil && fail.ExitCode(verdict) != fail.Wanting {
@@ -98,10 +97,10 @@ func (s Search) NoteUncompared(ctx context.Context, a, b *point.Located, to poin
 // listing, so that no kind of timeline is forgotten. Files of imported directories have the zero timeline.
 func (s Search) others(ctx context.Context, flags []string, wanted func(object.Timeline, time.Time) bool,
 ) (all []hint.Text) {
-	inv, err := inventory.Take(ctx, s.Repo.View.Repo)
-	var archive *lineage.Archive
+	inv, err := timeline.TakeInventory(ctx, s.Repo.View.Repo)
+	var archive *timeline.Archive
 	if err == nil {
-		archive, err = lineage.ReadArchive(ctx, inv.Repo, inv.Catalog)
+		archive, err = timeline.ReadArchive(ctx, inv.Repo, inv.Catalog)
 	}
 	if err != nil {
 		return []hint.Text{hint.F("any other timelines: %v", err)}
@@ -127,7 +126,7 @@ func (s Search) others(ctx context.Context, flags []string, wanted func(object.T
 		}
 		all = append(all, hint.F("timeline %s up to %s: %s", t, term.Time(last[t]), how))
 	}
-	isWanted := func(f lineage.ArchivedFile) bool { return wanted(object.Timeline{}, f.Time) }
+	isWanted := func(f timeline.ArchivedFile) bool { return wanted(object.Timeline{}, f.Time) }
 	if len(timelines) > namedTimelines || slices.ContainsFunc(archive.Files, isWanted) {
 		all = append(all, hint.F("imported files or older timelines: {steward backup list}"))
 	}

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -51,13 +51,13 @@ func (src *Source) chooseSide(ctx context.Context, c *listedCopy) error {
 	if onlyAfter { // the copy's end is the nearest that it has
 		earlier.Time, earlier.Revision, earlier.Timeline = time.Time{}, 0, before.Timeline
 	}
-	side := func(label, store string, end lineage.Side, at point.Point) answer {
+	side := func(label, store string, end timeline.Side, at point.Point) answer {
 		return answer{point.Choice{Label: label, State: end.String(), Seen: end.Time, Point: at}, store}
 	}
 	store, err := src.ask(ctx, c.cause(), []answer{
 		side("before the break, in copy "+c.name, c.name, before, earlier),
 		side("after the break, in the first store", copies.First, after, src.Point),
-	}, hint.F("if the new history is intended, accept it with `%s`", hint.Parse(lineage.AcceptCommand)))
+	}, hint.F("if the new history is intended, accept it with `%s`", hint.Parse(timeline.AcceptCommand)))
 	switch {
 	case err != nil:
 		return err
@@ -98,7 +98,7 @@ func (src *Source) chooseRevision(ctx context.Context) error {
 		return nil
 	}
 	_, err := src.locate(ctx, src.Repo)
-	undated, isUndated := errors.AsType[*cover.UndatedError](err)
+	undated, isUndated := errors.AsType[*changelog.UndatedError](err)
 	if !isUndated {
 		return nil
 	}

@@ -7,8 +7,8 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/inventory"
 )
 
 // chooseDespiteRevocation lets a person choose where a revocation excludes data of the point. A command that
@@ -45,7 +45,7 @@ func (src *Source) chooseDespiteRevocation(ctx context.Context, r *repo.Repo) er
 		case open.IsVerified:
 			policy.AllowUnsigned = trust.OnlyRevoked
 			if err = s.Give(&s.Flags.AllowUnsigned, trust.OnlyRevoked); err == nil {
-				src.inventory, err = inventory.Take(ctx, r) // the last listing has left those objects out
+				src.inventory, err = timeline.TakeInventory(ctx, r) // the last listing has left those objects out
 			}
 			if err != nil {
 				return err

@@ -10,7 +10,6 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/safety"
 	"etcd-steward/internal/term"
 )
 
@@ -25,18 +24,18 @@ func (src *Source) passOverSafetyBackups(ctx context.Context) error {
 	src.inventory.PassedOver = passed
 	var newest *point.Located
 	var selects []string // the newest backup of each role
-	named := map[safety.Role]bool{}
+	named := map[point.UndoRole]bool{}
 	for {
 		l, unlocated := src.locate(ctx, src.Repo)
-		role := safety.None
+		role := point.NoUndoRole
 		if unlocated == nil && !l.Rebuilt() {
 			var err error
-			role, err = safety.RoleOf(ctx, src.Repo, l.Snapshot)
+			role, err = point.UndoRoleOf(ctx, src.Repo, l.Snapshot)
 			if err != nil {
 				return err
 			}
 		}
-		if role == safety.None {
+		if role == point.NoUndoRole {
 			return src.reportPassedOver(newest, l, unlocated, strings.Join(selects, ", and "))
 		}
 		passed[l.Snapshot.ID] = true
@@ -51,7 +50,7 @@ func (src *Source) passOverSafetyBackups(ctx context.Context) error {
 	}
 }
 
-var roleWords = map[safety.Role]string{safety.Before: "before an undo", safety.After: "after an undo"}
+var roleWords = map[point.UndoRole]string{point.BeforeUndo: "before an undo", point.AfterUndo: "after an undo"}
 
 // reportPassedOver gets the newest backup of an undo, if any, and the result of the search without them.
 func (src *Source) reportPassedOver(newest, instead *point.Located, unlocated error, selects string) error {

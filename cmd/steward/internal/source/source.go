@@ -11,9 +11,9 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 )
@@ -59,7 +59,7 @@ type Source struct {
 	putsBack  bool
 	flags     *command.PointOptions
 	searched  dropSearch
-	inventory *inventory.Inventory // nil until the chosen store is listed
+	inventory *timeline.Inventory // nil until the chosen store is listed
 }
 
 // Choose chooses store, history and point, and prints the warnings. If it chooses a copy, the session
@@ -149,7 +149,7 @@ func (src *Source) ChooseHistory(ctx context.Context, r *repo.Repo) (err error) 
 		src.Repo = r
 		return nil
 	default:
-		src.inventory, err = inventory.Take(ctx, r)
+		src.inventory, err = timeline.TakeInventory(ctx, r)
 	}
 	if err == nil {
 		err = src.awaitRecorder(ctx, r)
@@ -202,7 +202,7 @@ func (src *Source) awaitRecorder(ctx context.Context, r *repo.Repo) (err error) 
 			s.Note("waiting up to a minute for stewardd to confirm that time")
 		}
 		if err = wait.Sleep(ctx, markPoll); err == nil {
-			src.inventory, err = inventory.Take(ctx, r)
+			src.inventory, err = timeline.TakeInventory(ctx, r)
 		}
 	}
 	return err

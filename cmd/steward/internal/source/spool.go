@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/spooled"
 	"etcd-steward/internal/wait"
 )
 
@@ -23,7 +23,7 @@ func (src *Source) spooledFor(r *repo.Repo) map[object.Timeline]object.Revision 
 		(p.ID != "" || !isNewest(p)) && p.Revision != object.RevisionMax {
 		return nil
 	}
-	return spooled.Through(cl.ChangesDir())
+	return recorder.SpooledThrough(cl.ChangesDir())
 }
 
 // awaitSpool keeps a restore of the newest change from leaving out those that only this machine has: no
@@ -65,7 +65,7 @@ func (src *Source) awaitSpool(ctx context.Context, r *repo.Repo, waited map[obje
 			progressed = time.Now()
 		}
 		if err == nil {
-			src.inventory, err = inventory.Take(ctx, r)
+			src.inventory, err = timeline.TakeInventory(ctx, r)
 		}
 		if err != nil {
 			return err

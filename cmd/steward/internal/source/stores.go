@@ -11,9 +11,8 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -48,14 +47,14 @@ func storesOf(s *command.Session) stores {
 // A listedCopy is a copy with backups.
 type listedCopy struct {
 	name       string
-	inventory  *inventory.Inventory
-	end        lineage.Side
-	comparison inventory.Comparison
+	inventory  *timeline.Inventory
+	end        timeline.Side
+	comparison timeline.CopyComparison
 }
 
 // A survey is what the stores have.
 type survey struct {
-	first *inventory.Inventory // nil if it cannot be listed
+	first *timeline.Inventory // nil if it cannot be listed
 	// copy can stand in for the first store, whose problem is why. Without a problem, the first store
 	// does not continue this copy.
 	copy *listedCopy
@@ -66,7 +65,7 @@ type survey struct {
 func (q stores) survey(ctx context.Context) (found survey, _ error) {
 	r, why := q.open(ctx, copies.First)
 	if why == nil {
-		found.first, why = inventory.Take(ctx, r)
+		found.first, why = timeline.TakeInventory(ctx, r)
 	}
 	if why == nil {
 		why = q.lack(ctx, found.first)
@@ -86,7 +85,7 @@ func (q stores) survey(ctx context.Context) (found survey, _ error) {
 }
 
 // lack returns why a store cannot provide the point. For the newest one, any backup of its timeline will do.
-func (q stores) lack(ctx context.Context, inv *inventory.Inventory) (err error) {
+func (q stores) lack(ctx context.Context, inv *timeline.Inventory) (err error) {
 	if isNewest(q.point) {
 		_, err = inv.Newest(ctx, q.point.Timeline)
 	} else {
@@ -116,7 +115,7 @@ func (q stores) standIn(ctx context.Context, down bool) *listedCopy {
 }
 
 // contradicting returns the newest copy that the first store does not continue; nil if there is none.
-func (q stores) contradicting(ctx context.Context, first *inventory.Inventory) *listedCopy {
+func (q stores) contradicting(ctx context.Context, first *timeline.Inventory) *listedCopy {
 	all := q.eachCopy(func(name string) (*listedCopy, error) {
 		ctx, cancel := repo.WithListTimeout(ctx, comparePatience)
 		defer cancel()
@@ -128,7 +127,7 @@ func (q stores) contradicting(ctx context.Context, first *inventory.Inventory) *
 			return c, err
 		})
 	}, func(name string, why error) {
-		if !errors.Is(why, inventory.ErrNone) {
+		if !errors.Is(why, timeline.ErrNoBackup) {
 			term.Warn(q.note, "copy %s was not compared with the first store: %v", name, why)
 		}
 	})
@@ -170,7 +169,7 @@ func (q stores) list(ctx context.Context, name string) (*listedCopy, error) {
 	if err != nil {
 		return nil, err
 	}
-	inv, err := inventory.Take(ctx, r)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err != nil {
 		return nil, err
 	}

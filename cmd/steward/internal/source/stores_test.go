@@ -14,10 +14,10 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/cmd/internal/backup/keydrop"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/forge"
-	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/term"
 )
 
@@ -104,14 +104,14 @@ func TestWayBack(t *testing.T) {
 		m.Database.Keys, ids = keys, append(ids, m.ID)
 		forge.Must(0, errors.Join(r.PutData(ctx, m, repotest.Source(data)), r.PutManifest(ctx, m)))
 	}
-	inv, view := forge.Must(inventory.Take(ctx, r)), backup.ViewOptions{Repo: r}
+	inv, view := forge.Must(timeline.TakeInventory(ctx, r)), backup.ViewOptions{Repo: r}
 	at := forge.Must(point.Locate(ctx, r, point.Point{}, point.Options{}))
-	got, needsID := wayBack(ctx, inv, at, forge.Must(keydrop.Find(ctx, at, view)).Before)
+	got, needsID := wayBack(ctx, inv, at, forge.Must(checkup.FindKeyDrop(ctx, at, view)).Before)
 	if !needsID || got.Snapshot != ids[0] || got.Revision != 4000 {
 		t.Errorf("got %+v, %v; want revision 4000 of %s", got, needsID, ids[0])
 	}
 	at = forge.Must(point.Locate(ctx, r, point.Point{ID: ids[0], Revision: 4000}, point.Options{}))
-	if d := forge.Must(keydrop.Find(ctx, at, view)); d != nil {
+	if d := forge.Must(checkup.FindKeyDrop(ctx, at, view)); d != nil {
 		t.Errorf("the way back has a drop too: %+v", d)
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"errors"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/hint"
 )
 
 // WarnOfBreaks says that a backup that has just been taken is not what a restore would use. An error means
 // that this is unknown. A copy that cannot be compared is only a warning: it must not fail a backup.
 func WarnOfBreaks(ctx context.Context, s *command.Session, r *repo.Repo) (warned bool, err error) {
-	inv, err := inventory.OfBackups(ctx, r)
+	inv, err := timeline.InventoryOfBackups(ctx, r)
 	if err != nil {
 		return false, err
 	}

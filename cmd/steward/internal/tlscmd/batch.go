@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
-	"etcd-steward/membership/pki/issue"
+	"etcd-steward/membership/pki/renew"
 )
 
 // batchOptions say how certificates are signed.
@@ -23,9 +23,9 @@ type batchOptions struct {
 	trustSubject                  bool
 }
 
-func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *issue.Batch, err error) {
+func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *renew.Batch, err error) {
 	warned := map[string]bool{}
-	b = &issue.Batch{
+	b = &renew.Batch{
 		Daemon:  config.DaemonClusters,
 		KeyType: pki.KeyType(o.keyType), Hosts: o.hosts, TrustSubject: o.trustSubject,
 		Warn: func(format string, a ...any) {
@@ -54,7 +54,7 @@ func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *iss
 	return b, err
 }
 
-func printIssued(p *term.Page, all []issue.Certificate) {
+func printIssued(p *term.Page, all []renew.Certificate) {
 	for _, c := range all {
 		p.Line("%s", c.Cert)
 		for _, field := range [][2]string{

@@ -7,7 +7,6 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/cadir"
 )
 
 // caOptions name a CA. The zero value is the one in the default directory, or that of this machine's etcd.
@@ -20,7 +19,7 @@ type caOptions struct {
 func (o *caOptions) flags() []*command.Flag {
 	return []*command.Flag{
 		command.String(&o.path, "ca", "`DIR` or file of the CA").
-			DefaultText("./" + cadir.Default + ", else etcd's CA on this machine"),
+			DefaultText("./" + pki.DefaultCADir + ", else etcd's CA on this machine"),
 		o.keyFlag(),
 	}
 }
@@ -35,11 +34,11 @@ func (o *caOptions) load(ctx context.Context, s *command.Session, withKey bool,
 	if a = o.loaded; a == nil {
 		path, key := o.path, o.key
 		if path == "" {
-			if path, err = cadir.Find(s.Machine(), s.EtcdName(), withKey && key == ""); err != nil {
+			if path, err = pki.FindCA(s.Machine(), s.EtcdName(), withKey && key == ""); err != nil {
 				return nil, err
 			}
 		}
-		a, err = cadir.Load(path, cadir.Options{
+		a, err = pki.LoadCA(path, pki.KeyOptions{
 			Key: key, Stdin: s.Stdin, NoKey: !withKey && key != "-",
 			Identities: func() ([]age.Identity, error) { return s.IdentitiesOrAsk(ctx) },
 		})

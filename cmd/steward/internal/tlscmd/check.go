@@ -13,15 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/check"
-	"etcd-steward/membership/pki/check/collect"
 )
 
 func checkCommand() *command.Spec {
@@ -82,7 +80,7 @@ func checkRoles(ctx context.Context, s *command.Session) error {
 
 // collectRoles needs neither a cluster that answers nor a usable client certificate.
 func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, err error) {
-	m, o := s.Machine(), collect.Options{Thorough: true, Handshakes: command.SurveyTimeout}
+	m, o := s.Machine(), check.CollectOptions{Thorough: true, Handshakes: command.SurveyTimeout}
 	if d := s.Flags.Timeout; d > 0 {
 		o.Handshakes = d / 4
 	}
@@ -110,9 +108,9 @@ func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, 
 		o.View, _ = probe.Look(survey, access, probe.Options{})
 	}
 	if len(s.Arguments) > 0 {
-		return collect.Targets(ctx, m, o, s.Given(&s.Flags.CACert), s.Arguments)
+		return check.CollectTargets(ctx, m, o, s.Given(&s.Flags.CACert), s.Arguments)
 	}
-	return collect.Machine(ctx, m, o), nil
+	return check.CollectMachine(ctx, m, o), nil
 }
 
 // rolesReport is the answer of `tls check`.
@@ -188,7 +186,7 @@ func (r rolesReport) printRoles(p *term.Page) {
 			label = ""
 		}
 		if problem.Next != "" {
-			screen.PrintNext(p, problem.Next)
+			command.PrintNextSteps(p, problem.Next)
 		}
 	}
 	if len(problems) == 0 {

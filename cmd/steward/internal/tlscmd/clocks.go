@@ -9,11 +9,11 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/issue"
+	"etcd-steward/membership/pki/renew"
 )
 
 // surveyForIssue compares the clocks. No member has to answer: the CA may be offline, or the cluster down.
-func surveyForIssue(ctx context.Context, s *command.Session, b *issue.Batch) (*probe.View, error) {
+func surveyForIssue(ctx context.Context, s *command.Session, b *renew.Batch) (*probe.View, error) {
 	cl, err := s.Cluster()
 	if err != nil {
 		return nil, err

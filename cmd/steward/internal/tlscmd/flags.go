@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/human"
+	"etcd-steward/internal/input"
 )
 
 func roleFlag(roles *[]string) *command.Flag {
@@ -36,7 +36,7 @@ func parseValidity(c *command.Call, typed string) (time.Duration, error) {
 	if typed == "" {
 		return 0, nil
 	}
-	d, err := human.ParseDuration(typed)
+	d, err := input.ParseDuration(typed)
 	if err != nil {
 		return 0, c.Usage("--validity: %v", err)
 	}

@@ -15,17 +15,16 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/cadir"
 )
 
 type initOptions struct {
@@ -76,7 +75,7 @@ type initAnswer struct {
 }
 
 func (o *initOptions) run(ctx context.Context, s *command.Session) error {
-	dir := cmp.Or(s.Arg(0), cadir.Default)
+	dir := cmp.Or(s.Arg(0), pki.DefaultCADir)
 	if err := checkNewCADir(dir); err != nil {
 		return o.answerIfCreated(s, dir, err)
 	}
@@ -88,7 +87,7 @@ func (o *initOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	files, err := cadir.Encode(dir, ca, recipients)
+	files, err := pki.EncodeCA(dir, ca, recipients)
 	if err != nil {
 		return err
 	}
@@ -102,7 +101,7 @@ func (o *initOptions) run(ctx context.Context, s *command.Session) error {
 			return err
 		}
 	}
-	if err := cadir.Write(files...); err != nil {
+	if err := pki.WriteFiles(files...); err != nil {
 		return err
 	}
 	protection := "NOT encrypted"
@@ -125,7 +124,7 @@ func checkNewCADir(dir string) error {
 	if len(names) == 0 {
 		return err
 	}
-	if _, err := cadir.Locate(dir); err == nil {
+	if _, err := pki.LocateCA(dir); err == nil {
 		return fail.Refused(fmt.Errorf("%s already has a CA", dir),
 			hint.F("other commands use it with --ca %s; %s", term.ShellWord(dir), another))
 	}
@@ -169,7 +168,7 @@ func (o *initOptions) newOrAdoptedCA(ctx context.Context, s *command.Session) (*
 }
 
 // storeCA copies a CA's files to a new directory of the repository, and returns its URL.
-func storeCA(ctx context.Context, s *command.Session, files []cadir.File) (string, error) {
+func storeCA(ctx context.Context, s *command.Session, files []pki.File) (string, error) {
 	cl, err := s.Cluster()
 	if err != nil {
 		return "", err

@@ -8,16 +8,15 @@ import (
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/cadir"
 )
 
 // answerIfCreated turns the refusal of a directory into success if it has the CA that the flags describe.
 func (o *initOptions) answerIfCreated(s *command.Session, dir string, refusal error) error {
-	at, err := cadir.Locate(dir)
+	at, err := pki.LocateCA(dir)
 	if err != nil || at.Key == "" || strings.HasSuffix(at.Key, ".age") == s.Flags.NoEncryption || o.copyToStore {
 		return refusal
 	}
-	ca, err := cadir.Load(dir, cadir.Options{NoKey: true})
+	ca, err := pki.LoadCA(dir, pki.KeyOptions{NoKey: true})
 	if err != nil || time.Now().After(ca.Cert.NotAfter) || !o.describes(s.Call, ca) {
 		return refusal
 	}
@@ -28,7 +27,7 @@ func (o *initOptions) answerIfCreated(s *command.Session, dir string, refusal er
 func (o *initOptions) describes(c *command.Call, ca *pki.Authority) bool {
 	cert := ca.Cert
 	if c.Given(&o.ca.path) {
-		adopted, err := cadir.Load(o.ca.path, cadir.Options{NoKey: true})
+		adopted, err := pki.LoadCA(o.ca.path, pki.KeyOptions{NoKey: true})
 		return err == nil && adopted.Cert.Equal(cert)
 	}
 	const backdated = 24 * time.Hour // at most

@@ -6,8 +6,8 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/pki/cadir"
-	"etcd-steward/membership/pki/repair"
+	"etcd-steward/membership/pki"
+	"etcd-steward/membership/pki/renew"
 )
 
 type installOptions struct {
@@ -75,14 +75,14 @@ func (o *installOptions) run(ctx context.Context, c *command.Call) error {
 	})
 }
 
-func (o *installOptions) prepareAnswers(ctx context.Context, c *command.Call, site *repair.Site) error {
-	answers, err := repair.ReadAnswers(c.Arguments)
+func (o *installOptions) prepareAnswers(ctx context.Context, c *command.Call, site *renew.Site) error {
+	answers, err := renew.ReadAnswers(c.Arguments)
 	if err != nil {
 		return err
 	}
 	var trusted []*x509.Certificate
 	if c.Given(&o.ca) {
-		ca, err := cadir.Load(o.ca, cadir.Options{NoKey: true})
+		ca, err := pki.LoadCA(o.ca, pki.KeyOptions{NoKey: true})
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/pki/issue"
+	"etcd-steward/membership/pki/renew"
 )
 
 type issueOptions struct {
@@ -84,7 +84,7 @@ func (o *issueOptions) checkFlags(c *command.Call) (local bool, err error) {
 }
 
 type issueAnswer struct {
-	Certificates []issue.Certificate `json:"certificates"`
+	Certificates []renew.Certificate `json:"certificates"`
 	DryRun       bool                `json:"dry_run"`
 }
 
@@ -126,7 +126,7 @@ func (o *issueOptions) run(ctx context.Context, s *command.Session) error {
 	})
 }
 
-func (o *issueOptions) issueIntoFiles(ctx context.Context, b *issue.Batch, view *probe.View) error {
+func (o *issueOptions) issueIntoFiles(ctx context.Context, b *renew.Batch, view *probe.View) error {
 	for _, path := range o.requests {
 		if err := b.Requests(path); err != nil {
 			return err
@@ -137,7 +137,7 @@ func (o *issueOptions) issueIntoFiles(ctx context.Context, b *issue.Batch, view 
 			return err
 		}
 	}
-	to := issue.Target{Dir: o.out, Layout: cmp.Or(o.layout, "kubeadm"), Node: o.node}
+	to := renew.MemberTarget{Dir: o.out, Layout: cmp.Or(o.layout, "kubeadm"), Node: o.node}
 	switch {
 	case o.member != "":
 		return b.Member(ctx, o.member, to)
@@ -158,7 +158,7 @@ func (o *issueOptions) issueIntoFiles(ctx context.Context, b *issue.Batch, view 
 }
 
 // issueForMachine returns a function that asks, and then installs this machine's certificates.
-func issueForMachine(ctx context.Context, s *command.Session, b *issue.Batch,
+func issueForMachine(ctx context.Context, s *command.Session, b *renew.Batch,
 ) (install func() error, err error) {
 	var e *host.Workload
 	m := s.Machine()

@@ -10,14 +10,13 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	reissue "etcd-steward/internal/pki"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/cadir"
-	"etcd-steward/membership/pki/repair"
+	"etcd-steward/membership/pki/renew"
 )
 
 type recoverOptions struct {
@@ -67,9 +66,9 @@ const restartNothing = "Restart nothing: open connections outlive their certific
 type recoverAnswer struct {
 	replacedFiles
 	// Stale are the workloads that still need a restart.
-	Stale   []string      `json:"needs_restart,omitempty"`
-	Members repair.Survey `json:"members,omitempty"`
-	Quorum  bool          `json:"quorum"`
+	Stale   []string     `json:"needs_restart,omitempty"`
+	Members renew.Survey `json:"members,omitempty"`
+	Quorum  bool         `json:"quorum"`
 	// Kubernetes is nil without --kubernetes.
 	Kubernetes *kubernetesRecovery `json:"kubernetes,omitempty"`
 
@@ -129,7 +128,7 @@ func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
 	return a.carryOut(ctx, s, r, restart, again)
 }
 
-func (a recoverAnswer) carryOut(ctx context.Context, s *command.Session, r *repair.Recovery, restart bool,
+func (a recoverAnswer) carryOut(ctx context.Context, s *command.Session, r *renew.Recovery, restart bool,
 	again string,
 ) error {
 	err := r.Install(ctx)
@@ -156,7 +155,7 @@ func (a recoverAnswer) carryOut(ctx context.Context, s *command.Session, r *repa
 	return cmp.Or(r.Verdict(a.Members, again), a.Kubernetes.verdict())
 }
 
-func staleNames(r *repair.Recovery) (all []string) {
+func staleNames(r *renew.Recovery) (all []string) {
 	for _, w := range r.Stale {
 		all = append(all, w.Name)
 	}
@@ -164,7 +163,7 @@ func staleNames(r *repair.Recovery) (all []string) {
 }
 
 func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session,
-) (_ *repair.Recovery, err error) {
+) (_ *renew.Recovery, err error) {
 	validity, err := parseValidity(s.Call, o.validity)
 	misused := rejectFlags(s.Call, "without --answers", &o.allowNewNames)
 	if s.Given(&o.answers) {
@@ -185,19 +184,19 @@ func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session
 	if err != nil {
 		return nil, err
 	}
-	r, err := repair.Recover(ctx, site)
+	r, err := renew.Recover(ctx, site)
 	switch {
 	case err != nil:
 	case s.Given(&o.answers):
-		var answers *repair.Answers
-		if answers, err = repair.ReadAnswers([]string{o.answers}); err == nil {
+		var answers *renew.Answers
+		if answers, err = renew.ReadAnswers([]string{o.answers}); err == nil {
 			err = r.TakeAnswers(ctx, answers)
 		}
 	case len(r.Due()) > 0:
 		var ca *pki.Authority
 		if ca, err = o.ca.load(ctx, s, true); err == nil {
 			err = r.Sign(ctx, ca, validity)
-		} else if errors.Is(err, reissue.ErrNoCA) { // a new CA would not help
+		} else if errors.Is(err, certs.ErrNoCA) { // a new CA would not help
 			err = fail.Hint(err, hint.F("pass --ca DIR, or for an offline CA: {steward tls csr}"))
 		}
 	}
@@ -211,7 +210,7 @@ func (a recoverAnswer) printRecovery(p *term.Page) {
 	if !a.previewed {
 		a.printFiles(p)
 	}
-	if slices.ContainsFunc(a.Changes, func(c repair.Change) bool { return c.Roles == nil }) {
+	if slices.ContainsFunc(a.Changes, func(c renew.FileChange) bool { return c.Roles == nil }) {
 		p.Line("The CA was renewed. Update its other copies from the first file above.")
 	}
 	if len(a.Members) == 0 {
@@ -251,11 +250,11 @@ func (o *recoverOptions) signForRecovery(ctx context.Context, s *command.Session
 	}
 	file, old := filepath.Join(o.sign, "ca.crt"), b.CA
 	earlier, _ := probe.ReadCertificates(file)
-	if b.CA, err = repair.Renewed(old, earlier); err != nil {
+	if b.CA, err = renew.RenewedCA(old, earlier); err != nil {
 		return err
 	}
 	if err = b.Requests(o.sign); err == nil && !s.Flags.DryRun {
-		err = cadir.Write(cadir.File{Path: file, Data: pki.EncodeCertificates(b.CA.Certificates()...)})
+		err = pki.WriteFiles(pki.File{Path: file, Data: pki.EncodeCertificates(b.CA.Certificates()...)})
 		if err == nil {
 			err = b.Write()
 		}

@@ -6,15 +6,14 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/check"
-	"etcd-steward/membership/pki/check/collect"
-	"etcd-steward/membership/pki/repair"
+	"etcd-steward/membership/pki/renew"
+	"etcd-steward/restore/install"
 )
 
 // A kubernetesRecovery is the part of `tls recover` for the certificates that etcd does not use.
@@ -23,25 +22,25 @@ type kubernetesRecovery struct {
 	Files    []string `json:"files"`
 	Restarts []string `json:"restarts"`
 
-	edit    *inplace.Edit
+	edit    *install.Edit
 	machine *host.Machine
 	kubelet bool
 	parts   []*host.Workload
 }
 
 // prepareKubernetes also finds the programs that have not loaded a certificate which was renewed before.
-func prepareKubernetes(ctx context.Context, m *host.Machine, ofEtcd []repair.Change,
+func prepareKubernetes(ctx context.Context, m *host.Machine, ofEtcd []renew.FileChange,
 ) (*kubernetesRecovery, error) {
 	var except []string
 	for _, c := range ofEtcd {
 		except = append(except, c.File)
 	}
-	edit, err := inplace.Renew(m, except)
+	edit, err := install.RenewCertificates(m, except)
 	if err != nil {
 		return nil, err
 	}
 	k := &kubernetesRecovery{Files: edit.Paths(), edit: edit, machine: m}
-	roles := check.Judge(collect.Machine(ctx, m, collect.Options{}), time.Now())
+	roles := check.Judge(check.CollectMachine(ctx, m, check.CollectOptions{}), time.Now())
 	isStale := func(w *host.Workload) bool {
 		return edit.Concerns(w) || check.Unloaded(roles, w.Name)
 	}
@@ -102,7 +101,7 @@ func (k *kubernetesRecovery) install(ctx context.Context, s *command.Session) er
 	if err != nil || !k.kubelet {
 		return err
 	}
-	return inplace.RestartKubelet(ctx, k.machine, s.Note)
+	return install.RestartKubelet(ctx, k.machine, s.Note)
 }
 
 // restartParts leaves an API server alone whose old connections may be all that it has of etcd.
@@ -117,7 +116,7 @@ func (k *kubernetesRecovery) restartParts(ctx context.Context, s *command.Sessio
 			continue
 		}
 		s.Note("restarting %s", w.Name)
-		err := setup.NewControl(m).Relaunch(ctx, w, s.Note, nil)
+		err := control.New(m).Relaunch(ctx, w, s.Note, nil)
 		if err != nil {
 			return err
 		}
@@ -151,7 +150,7 @@ func (k *kubernetesRecovery) printFiles(p *term.Page) {
 
 // noteKubernetes keeps a recovery of etcd alone from sounding complete.
 func noteKubernetes(s *command.Session, again hint.Text) {
-	edit, err := inplace.Renew(s.Machine(), nil)
+	edit, err := install.RenewCertificates(s.Machine(), nil)
 	if len(s.Machine().Parts) == 0 {
 		return
 	}

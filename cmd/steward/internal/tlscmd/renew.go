@@ -5,14 +5,14 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/members/renewal"
+	"etcd-steward/backup/planstore"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/internal/backup/planstore"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/pki/issue"
+	"etcd-steward/membership/pki/renew"
 )
 
 func renewCommand() *command.Spec {
@@ -39,8 +39,8 @@ func runRenew(ctx context.Context, s *command.Session) (failed error) {
 	}
 	out := struct {
 		Enabled      bool                `json:"enabled"`
-		Certificates []issue.Certificate `json:"certificates"`
-	}{Certificates: []issue.Certificate{}}
+		Certificates []renew.Certificate `json:"certificates"`
+	}{Certificates: []renew.Certificate{}}
 	for _, cl := range clusters {
 		if !cl.Renew.Enabled {
 			continue
@@ -68,8 +68,8 @@ func runRenew(ctx context.Context, s *command.Session) (failed error) {
 	})
 }
 
-func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) ([]issue.Certificate, error) {
-	site := renewal.Site{
+func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) ([]renew.Certificate, error) {
+	site := setup.Renewal{
 		Machine: s.Machine(), Etcd: s.EtcdName(), StateDir: s.StateDir(),
 		Now: time.Now(), Identities: s.Identities, Say: s.Note,
 		Plans: func(ctx context.Context) (*planstore.Store, error) {
@@ -79,7 +79,7 @@ func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) (
 			}
 			return all.Store, nil
 		},
-		Survey: func(ctx context.Context, b *issue.Batch) error {
+		Survey: func(ctx context.Context, b *renew.Batch) error {
 			_, err := surveyForIssue(ctx, s, b)
 			return err
 		},

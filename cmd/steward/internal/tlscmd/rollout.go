@@ -1,153 +1,142 @@
 package tlscmd
 
 import (
-	"context"
-	"errors"
+	"fmt"
+	"net/url"
 	"slices"
-	"strings"
+	"strconv"
+	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/pki"
-	"etcd-steward/internal/plan"
-	"etcd-steward/internal/probe"
-	"etcd-steward/internal/term"
-	"etcd-steward/membership"
-	tlsact "etcd-steward/membership/pki/act"
+	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/rollout"
 )
 
-// run joins the open plan of the command's kind, or makes one.
-func (o *rolloutOptions) run(ctx context.Context, s *command.Session) error {
-	all, err := plancmd.Open(ctx, s)
-	if err != nil {
-		return err
-	}
-	id := s.Arg(0)
-	if id == "" {
-		if id, err = all.OpenOf(ctx, o.name); err != nil {
-			return err
-		}
-	}
-	if id == "" {
-		return o.beginRollout(ctx, all)
-	}
-	if err := plancmd.CheckID(id, o.name); err != nil {
-		return err
-	}
-	return o.joinRollout(ctx, all, id)
+// rolloutGroups are the shared flags of every command that makes or joins a TLS plan.
+const rolloutGroups = command.Rolling | command.State | command.DryRun
+
+const defaultObserve = 30 * time.Second
+
+// rolloutOptions are those of such a command. The ones for which it declares no flag stay zero.
+type rolloutOptions struct {
+	name  string // of the plan's kind
+	kind  rolloutKind
+	join  plancmd.JoinOptions
+	force string
+
+	// These are fixed in the plan.
+	hosts, apiServers        []string
+	validity, only, retire   string
+	observe                  time.Duration
+	peerPort                 int
+	safe, noHold, unverified bool
 }
 
-func (o *rolloutOptions) joinRollout(ctx context.Context, all *plancmd.Plans, id string) error {
-	if all.Flags.DryRun {
-		p, err := all.Store.Load(ctx, id)
-		if err != nil {
-			return err
-		}
-		return all.Answer(p, func(page *term.Page) {
-			plancmd.PrintPlan(page, p, &o.kind)
-			page.Line(command.NotAuthenticated)
-		})
-	}
-	j, err := plancmd.Join(ctx, all.Session, id, o.join, &o.kind)
-	if err != nil {
-		return err
-	}
-	b, err := rollout.BasisOf(j.Plan)
-	if err != nil {
-		return err
-	}
-	if err := o.checkSame(j, b); err != nil {
-		return err
-	}
-	party, err := o.kind.Party(j)
-	if err != nil {
-		return err
-	}
-	if party == b.Signer && j.State.Phase == plan.Open && len(j.State.Parties) < len(j.Plan.Parties()) {
-		if err := inviteToRollout(all, j.Runner, j.Plan, party); err != nil {
-			return err
-		}
-	}
-	return o.kind.Run(ctx, j, party)
-}
-
-// beginRollout makes a plan, asks, opens it, and executes this machine's part.
-func (o *rolloutOptions) beginRollout(ctx context.Context, all *plancmd.Plans) error {
-	p, party, err := o.draftRollout(ctx, all.Session)
-	// This machine's files alone would also pass a rotation that was abandoned halfway.
-	if errors.Is(err, pki.ErrRotated) && all.LastDone(ctx, o.name) != nil {
-		return plancmd.AnswerReached(all.Session, "the certificates are from that CA already")
-	}
-	if err != nil {
-		return err
-	}
-	if p == nil {
-		return all.Answer(map[string]bool{"enabled": true, "reached": true},
-			func(page *term.Page) {
-				page.Line("mutual TLS is enabled already; see %s", hint.F("{steward tls check}"))
-			})
-	}
-	return all.Propose(ctx, p, &o.kind, nil, func(r *plan.Runner) error {
-		if err := inviteToRollout(all, r, p, party); err != nil {
-			return err
-		}
-		return o.kind.runPart(ctx, all, r, p, party)
+func (o *rolloutOptions) flags(own ...*command.Flag) []*command.Flag {
+	return slices.Concat(o.kind.ca.flags(), own, []*command.Flag{
+		validityFlag(&o.validity),
+		command.String(&o.kind.csrDir, "csr-dir", "`DIR` for an external CA's requests and answers"),
+		command.List(&o.hosts, "host", "add this address or DNS `NAME` for every member"),
+		command.List(&o.apiServers, "api-server", "include `HOST`, an API server without a member"),
+		plancmd.ForceFlag(&o.force), o.join.CodeFlag(),
 	})
 }
 
-// draftRollout returns a plan that this machine can execute as party; nil if there is nothing to do.
-func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Session,
-) (p *plan.Plan, party string, err error) {
-	site, err := o.kind.newSite(s)
-	if err != nil {
-		return nil, "", err
-	}
-	if _, err := o.planOptions(s.Call, nil); err != nil { // before any request
-		return nil, "", err
-	}
-	v, err := site.Survey(ctx, o.unverified,
-		probe.Options{Hash: true, HashTimeout: plancmd.HashTimeout, Metrics: true})
-	if err != nil {
-		return nil, "", err
-	}
-	c, err := membership.Read(v)
-	if err != nil || o.name == rollout.Enable && site.Enabled(ctx, c) {
-		return nil, "", err
-	}
-	members := rollout.MembersOf(c, v)
-	if o.name != rollout.Enable && !slices.ContainsFunc(members, rollout.Member.HasTLS) {
-		return nil, "", fail.Refused(errors.New("the cluster does not use TLS"), hint.F("{steward tls enable}"))
-	}
-	opts, err := o.planOptions(s.Call, members)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := checkClocks(v); err != nil {
-		return nil, "", err
-	}
-	ca, err := o.kind.ca.load(ctx, s, !s.Given(&o.kind.csrDir) && !s.Flags.DryRun)
-	if err != nil {
-		return nil, "", err
-	}
-	opts.Signer = tlsact.Party(site.Control.Machine, c.ID, members, opts.APIServers)
-	if opts.Signer == membership.Operator {
-		s.Note("no member was detected here, so this machine only signs (%s)", hint.F("{steward config show}"))
-	}
-	origin := membership.Origin{View: v, Host: command.Hostname(), Force: o.force}
-	if p, err = rollout.New(origin, o.name, ca, opts); err != nil {
-		return nil, "", err
-	}
-	return p, opts.Signer, site.Check(p, opts.Signer)
+// restartFlags is flags for the plans that restart members.
+func (o *rolloutOptions) restartFlags(own ...*command.Flag) []*command.Flag {
+	clients, _ := o.kind.Flags()
+	return o.flags(slices.Concat(own, clients, []*command.Flag{
+		command.Duration(&o.observe, "observe", "`DURATION` of the search for clients"),
+		command.Bool(&o.noHold, "no-hold", "never delay client packets; some writes may fail"),
+	})...)
 }
 
-func inviteToRollout(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, own string) error {
-	others := slices.DeleteFunc(p.Parties(), func(party string) bool { return party == own })
-	if len(others) == 0 {
-		return nil
+// planOptions returns the choices in the flags, for a cluster whose members have these peer URLs.
+func (o *rolloutOptions) planOptions(c *command.Call, members []rollout.Member,
+) (opts rollout.Options, err error) {
+	opts = rollout.Options{
+		Hosts: slices.Clone(o.hosts), Observe: o.observe, Only: rollout.Side(o.only),
+		Unverified: o.unverified, NoHold: o.noHold, ExternalCA: c.Given(&o.kind.csrDir),
 	}
-	slices.Sort(others)
-	return all.Invite(r, p, hint.F("on %s: %s", strings.Join(others, ", "), joinHint(p)))
+	for _, name := range o.apiServers {
+		opts.APIServers = append(opts.APIServers, rollout.HostParty(name))
+	}
+	for i, name := range opts.Hosts {
+		if opts.Hosts[i], err = pki.ParseHost(name); err != nil {
+			return opts, c.Usage("--host: %v", err)
+		}
+	}
+	switch {
+	case !opts.Covers(rollout.PeerSide) && !opts.Covers(rollout.ClientSide):
+		return opts, c.Usage("--only %s: want peer or client", opts.Only)
+	case opts.Only == rollout.PeerSide && len(opts.APIServers) > 0:
+		return opts, c.Usage("--api-server cannot be combined with --only peer")
+	case opts.Observe < 0:
+		return opts, c.Usage("--observe must not be negative")
+	case c.Given(&o.kind.csrDir) && (c.Given(&o.validity) || c.Given(&o.kind.ca.key)):
+		return opts, c.Usage("--csr-dir cannot be combined with --validity or --ca-key")
+	case c.Given(&o.peerPort) && !o.safe:
+		return opts, c.Usage("--peer-port needs --safe")
+	case c.Given(&o.peerPort):
+		opts.PeerPortShift = o.peerPort - lowestPeerPort(members)
+		if opts.PeerPortShift == 0 || o.peerPort < 1 || o.peerPort > 65535 {
+			return opts, c.Usage("--peer-port %d: want a free port", o.peerPort)
+		}
+	case o.safe:
+		opts.PeerPortShift = 1
+	}
+	if o.retire != "" {
+		old, err := pki.LoadCA(o.retire, pki.KeyOptions{NoKey: true})
+		if err != nil {
+			return opts, err
+		}
+		opts.Retire = string(pki.EncodeCertificates(old.Cert))
+	}
+	opts.Validity, err = parseValidity(c, o.validity)
+	return opts, err
+}
+
+func lowestPeerPort(members []rollout.Member) int {
+	lowest := 1 << 16
+	for _, m := range members {
+		for _, raw := range m.PeerURLs {
+			if u, err := url.Parse(raw); err == nil {
+				port, _ := strconv.Atoi(u.Port())
+				lowest = min(lowest, port)
+			}
+		}
+	}
+	return lowest
+}
+
+// checkSame refuses flags that differ from those with which an open plan was made.
+func (o *rolloutOptions) checkSame(j *plancmd.Joined, b *rollout.Basis) error {
+	opts, err := o.planOptions(j.Call, b.Members)
+	if err != nil {
+		return err
+	}
+	for _, f := range []struct {
+		flag command.Variable
+		same bool
+	}{
+		{&o.hosts, slices.Equal(opts.Hosts, b.Hosts)},
+		{&o.apiServers, slices.Equal(opts.APIServers, b.APIServers)},
+		{&o.observe, opts.Observe == b.Observe},
+		{&o.only, opts.Only == b.Only},
+		{&o.validity, opts.Validity == b.Validity},
+		{&o.safe, opts.PeerPortShift == b.PeerPortShift},
+		{&o.noHold, opts.NoHold == b.NoHold},
+		{&o.unverified, opts.Unverified == b.Unverified},
+		{&o.retire, opts.Retire == b.Retire},
+	} {
+		if j.Given(f.flag) && !f.same {
+			return fail.New(fail.Usage,
+				fmt.Errorf("%s differs from plan %s, which is fixed", j.FlagName(f.flag), j.Plan.ID),
+				hint.F("omit the flag, or start over after: {steward plan rollback %s}", j.Plan.ID))
+		}
+	}
+	return nil
 }

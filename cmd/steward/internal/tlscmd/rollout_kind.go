@@ -9,16 +9,15 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
-	tlsact "etcd-steward/membership/pki/act"
 	"etcd-steward/membership/pki/rollout"
 )
 
@@ -50,7 +49,7 @@ func (*rolloutKind) Party(j *plancmd.Joined) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	party := tlsact.Party(j.Machine(), b.ClusterID, b.Members, b.APIServers)
+	party := rollout.PartyOf(j.Machine(), b.ClusterID, b.Members, b.APIServers)
 	if len(p.Of(party)) == 0 || party == membership.Operator && p.MadeBy != command.Hostname() {
 		return "", fail.Refused(fmt.Errorf("this machine has no part in plan %s", p.ID),
 			"run this as root on the machines of "+strings.Join(p.Parties(), ", "))
@@ -76,8 +75,8 @@ func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party str
 }
 
 // newSite returns this machine for a TLS plan, without a signer.
-func (k *rolloutKind) newSite(s *command.Session) (*tlsact.Site, error) {
-	site := &tlsact.Site{Control: setup.NewControl(s.Machine()), Daemon: config.DaemonClusters, Say: s.Note}
+func (k *rolloutKind) newSite(s *command.Session) (*rollout.Site, error) {
+	site := &rollout.Site{Control: control.New(s.Machine()), Daemon: config.DaemonClusters, Say: s.Note}
 	for _, text := range k.ignored {
 		addr, err := netip.ParseAddr(text)
 		if err != nil {
@@ -86,11 +85,11 @@ func (k *rolloutKind) newSite(s *command.Session) (*tlsact.Site, error) {
 		site.Ignored = append(site.Ignored, addr.Unmap())
 	}
 	for _, text := range k.confirmed {
-		if tlsact.Statement(text).Question() == "" {
+		if rollout.Statement(text).Question() == "" {
 			return nil, s.Usage("--confirm %s: want trust, certificates or rollback", text)
 		}
 	}
-	site.Confirm = func(ctx context.Context, st tlsact.Statement) (bool, error) {
+	site.Confirm = func(ctx context.Context, st rollout.Statement) (bool, error) {
 		if given := slices.Contains(k.confirmed, string(st)); given || !s.Interactive() {
 			return given, nil
 		}
@@ -106,7 +105,7 @@ func (k *rolloutKind) newSite(s *command.Session) (*tlsact.Site, error) {
 // joinPart gives a runner the actions of a TLS plan. The caller closes the part.
 func (k *rolloutKind) joinPart(ctx context.Context, s *command.Session, r *plan.Runner, p *plan.Plan,
 	party string,
-) (*tlsact.Part, error) {
+) (*rollout.Part, error) {
 	if err := plancmd.InferEtcd(s, p); err != nil {
 		return nil, err
 	}
@@ -114,16 +113,16 @@ func (k *rolloutKind) joinPart(ctx context.Context, s *command.Session, r *plan.
 	if err != nil {
 		return nil, err
 	}
-	site.Sign = func(ctx context.Context, b *rollout.Basis, requests []tlsact.Request,
+	site.Sign = func(ctx context.Context, b *rollout.Basis, requests []rollout.SigningRequest,
 	) ([][]*x509.Certificate, error) {
 		if k.csrDir != "" {
-			return tlsact.SignElsewhere(k.csrDir, s.Note)(ctx, b, requests)
+			return rollout.SignElsewhere(k.csrDir, s.Note)(ctx, b, requests)
 		}
 		ca, err := k.ca.load(ctx, s, true)
 		if err != nil {
 			return nil, err
 		}
-		return tlsact.SignWith(ca)(ctx, b, requests)
+		return rollout.SignWith(ca)(ctx, b, requests)
 	}
 	r.Invitation = func(p *plan.Plan, _ string) string { return joinHint(p).String() }
 	return site.Join(ctx, r, p, party)
@@ -132,7 +131,7 @@ func (k *rolloutKind) joinPart(ctx context.Context, s *command.Session, r *plan.
 // rolloutResult is the answer of a TLS plan that is done.
 type rolloutResult struct {
 	*plan.Status
-	Canary tlsact.Count `json:"canary"`
+	Canary rollout.CanaryCount `json:"canary"`
 }
 
 // runPart executes a party of a TLS plan, and reports the canary's count of all machines.
@@ -155,7 +154,7 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.R
 	if err != nil {
 		return err
 	}
-	count := tlsact.Canary(status)
+	count := rollout.CanaryTotal(status)
 	if err := all.Answer(rolloutResult{status, count}, func(page *term.Page) {
 		page.Fields("plan", p.ID, "done", p.Title, "took", term.Age(status.Changed.Sub(p.Made)),
 			"canary", fmt.Sprintf("%s, %d failed, slowest %v", term.Counted(count.Writes, "write", "writes"),

@@ -6,17 +6,17 @@ import (
 	"path"
 	"time"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/pki/repair"
+	"etcd-steward/membership/pki/renew"
 )
 
 // siteOptions loosen the checks of the commands that replace this machine's certificates without a plan.
 type siteOptions struct{ allowNewNames, trustSubject bool }
 
-func (o *siteOptions) openSite(c *command.Call) (*repair.Site, error) {
-	site, err := repair.Open(c.Machine(), c.EtcdName(), config.DaemonClusters, c.Note)
+func (o *siteOptions) openSite(c *command.Call) (*renew.Site, error) {
+	site, err := renew.OpenSite(c.Machine(), c.EtcdName(), config.DaemonClusters, c.Note)
 	if err == nil {
 		site.AllowNewNames, site.TrustSubject = o.allowNewNames, o.trustSubject
 		site.DryRun = c.Flags.DryRun
@@ -26,8 +26,8 @@ func (o *siteOptions) openSite(c *command.Call) (*repair.Site, error) {
 
 // replacedFiles is the part of an answer that lists certificate files.
 type replacedFiles struct {
-	Changes []repair.Change `json:"changes"`
-	DryRun  bool            `json:"dry_run"`
+	Changes []renew.FileChange `json:"changes"`
+	DryRun  bool               `json:"dry_run"`
 }
 
 func (a replacedFiles) printChanges(p *term.Page) {

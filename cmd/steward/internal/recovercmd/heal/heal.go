@@ -1,5 +1,3 @@
-// Package heal has `steward member heal`, which is `steward recover` on a master without a person. Package
-// incident decides, and package local takes the steps.
 package heal
 
 import (
@@ -9,9 +7,9 @@ import (
 	"os"
 	"runtime/debug"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"

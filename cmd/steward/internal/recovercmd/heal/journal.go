@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -53,20 +53,20 @@ type healing struct {
 }
 
 // order returns the zero value if h is nil.
-func (h *healing) order() incident.Order {
+func (h *healing) order() recovery.Order {
 	if h == nil {
-		return incident.Order{}
+		return recovery.Order{}
 	}
-	return incident.Order{
-		Action: incident.Rejoin, Member: incident.Member{Name: h.Name, PeerURL: h.PeerURL, ID: h.Replaces},
+	return recovery.Order{
+		Action: recovery.Rejoin, Member: recovery.Member{Name: h.Name, PeerURL: h.PeerURL, ID: h.Replaces},
 		Endpoints: h.Endpoints, StopFirst: h.StopFirst, SetAside: h.SetAside,
 	}
 }
 
-func (j *journal) known() incident.Side {
-	side := incident.Side{Cluster: j.Cluster}
+func (j *journal) known() recovery.Side {
+	side := recovery.Side{Cluster: j.Cluster}
 	for _, e := range j.Endpoints {
-		side.Members = append(side.Members, incident.Member{Name: e.Member, Endpoint: e.URL})
+		side.Members = append(side.Members, recovery.Member{Name: e.Member, Endpoint: e.URL})
 	}
 	return side
 }
@@ -137,7 +137,7 @@ func (j *journal) recent(now time.Time) []time.Time {
 }
 
 // begin counts a healing once, however often it is continued.
-func (j *journal) begin(c incident.Choice, now time.Time) error {
+func (j *journal) begin(c recovery.Choice, now time.Time) error {
 	cause := c.Found
 	if j.Begun == nil {
 		j.Healings = append(j.recent(now), now.UTC())

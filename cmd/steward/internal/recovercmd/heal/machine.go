@@ -7,15 +7,14 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/platform"
-	"etcd-steward/internal/space"
 )
 
 // own returns this master's etcd as it is now, and its data directory.
@@ -64,13 +63,13 @@ func mountOf(dir string) string {
 }
 
 // vigil gathers what only this unit knows.
-func (p *pass) vigil(ctx context.Context) (v incident.Vigil, _ error) {
+func (p *pass) vigil(ctx context.Context) (v recovery.HealState, _ error) {
 	m, e, dir, err := p.own()
 	if err != nil {
 		return v, err
 	}
 	j := p.journal
-	v = incident.Vigil{Known: j.known(), Begun: j.Begun.order(), Recent: len(j.recent(time.Now()))}
+	v = recovery.HealState{Known: j.known(), Begun: j.Begun.order(), Recent: len(j.recent(time.Now()))}
 	v.Newborn = p.isNewborn()
 	if j.Mount != "" && mountOf(j.Mount) != j.Mount {
 		v.Unmounted = j.Mount
@@ -82,7 +81,7 @@ func (p *pass) vigil(ctx context.Context) (v incident.Vigil, _ error) {
 	v.Pause = p.readPause(ctx)
 	at, err := nearest(dir)
 	if err == nil {
-		v.Free, err = space.Free(at)
+		v.Free, err = disk.FreeSpace(at)
 	}
 	return v, err
 }
@@ -97,7 +96,7 @@ func isStopped(ctx context.Context, m *host.Machine, e *host.Workload) (bool, er
 	case e.Kind != host.Unit:
 		return false, nil // steward does not control it, which the choice says
 	}
-	state, err := setup.NewControl(m).Services.State(ctx, e.Unit)
+	state, err := control.New(m).Services.State(ctx, e.Unit)
 	return state.Active == "inactive", err
 }
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/cmd/internal/health/status"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
@@ -23,7 +23,7 @@ const restartTime = 10 * time.Second
 type report struct {
 	Enabled bool            `json:"enabled"`
 	Healed  bool            `json:"healed"`
-	Choice  incident.Choice `json:"choice,omitzero"`
+	Choice  recovery.Choice `json:"choice,omitzero"`
 }
 
 // A pass looks at one cluster's member once, and heals it if it may.
@@ -65,13 +65,13 @@ func (p *pass) show(ctx context.Context) (err error) {
 		return err
 	}
 	c := p.judgeMember(ctx)
-	if c.Action != incident.Nothing {
+	if c.Action != recovery.Nothing {
 		c, _, err = p.choose(ctx)
 	}
 	if err == nil {
 		err = p.answer(report{Enabled: true, Choice: c})
 	}
-	if err == nil && c.Action == incident.Refuse {
+	if err == nil && c.Action == recovery.Refuse {
 		return fail.Refused(command.Answered(errors.New("the member would not be healed now")), c.Next)
 	}
 	return err
@@ -86,17 +86,17 @@ func (p *pass) answer(r report) error {
 	})
 }
 
-var working = incident.Choice{Order: incident.Order{Action: incident.Nothing}, Found: "This member works."}
+var working = recovery.Choice{Order: recovery.Order{Action: recovery.Nothing}, Found: "This member works."}
 
 // mend returns what had happened to the member, if it has ended a healing.
-func (p *pass) mend(ctx context.Context) (c incident.Choice, cause string, err error) {
+func (p *pass) mend(ctx context.Context) (c recovery.Choice, cause string, err error) {
 	// A member that has joined can work before the plan is finished.
 	isUnfinished := p.journal.Begun != nil
 	works, err := wait.Until(ctx, restartTime/4, restartTime, func() (bool, error) {
 		if !isUnfinished {
 			c = p.judgeMember(ctx)
 		}
-		return isUnfinished || c.Action == incident.Nothing, nil
+		return isUnfinished || c.Action == recovery.Nothing, nil
 	})
 	if err != nil || (works && !isUnfinished) {
 		return c, "", errors.Join(err, p.journal.save())
@@ -111,12 +111,12 @@ func (p *pass) mend(ctx context.Context) (c incident.Choice, cause string, err e
 	switch {
 	case err != nil:
 		return c, "", err
-	case c.Action == incident.Refuse:
+	case c.Action == recovery.Refuse:
 		return c, "", fail.Refused(errors.New(c.Found), c.Next)
-	case c.Action == incident.Nothing: // a person may have finished what it had begun
+	case c.Action == recovery.Nothing: // a person may have finished what it had begun
 		p.journal.Begun = nil
 		return c, "", p.journal.save()
-	case c.Action == incident.Rejoin:
+	case c.Action == recovery.Rejoin:
 		_ = status.MachineHealings.Begin(p.cluster, time.Now()) // without it, stewardd only says too much
 		err = p.rejoin(ctx, c, vigil)
 	}
@@ -142,25 +142,25 @@ func (p *pass) spareDisk() error {
 	return nil
 }
 
-func (p *pass) choose(ctx context.Context) (incident.Choice, incident.Vigil, error) {
+func (p *pass) choose(ctx context.Context) (recovery.Choice, recovery.HealState, error) {
 	p.here.Known = p.journal.urls()
 	vigil, err := p.vigil(ctx)
 	if err != nil {
-		return incident.Choice{}, vigil, err
+		return recovery.Choice{}, vigil, err
 	}
 	// The disk of an etcd that a person has stopped is theirs, and is not even read.
 	early := vigil.Hindered()
-	if early.Action == incident.Refuse {
+	if early.Action == recovery.Refuse {
 		return early, vigil, nil
 	}
 	facts, err := p.here.Look(ctx, local.Secrets{})
 	if err != nil {
-		return incident.Choice{}, vigil, err
+		return recovery.Choice{}, vigil, err
 	}
-	c := incident.Heal(facts, vigil)
-	if c.Action != incident.Rejoin { // the look has read neither the journal nor the log of a running etcd
+	c := recovery.Heal(facts, vigil)
+	if c.Action != recovery.Rejoin { // the look has read neither the journal nor the log of a running etcd
 		own := p.judgeMember(ctx)
-		if own.Action == incident.Refuse {
+		if own.Action == recovery.Refuse {
 			c = own
 		}
 	}
@@ -174,7 +174,7 @@ func (p *pass) take(ctx context.Context, step local.Step) error {
 	return err
 }
 
-func (p *pass) rejoin(ctx context.Context, c incident.Choice, vigil incident.Vigil) error {
+func (p *pass) rejoin(ctx context.Context, c recovery.Choice, vigil recovery.HealState) error {
 	p.Note("%s %s", c.Found, c.Does)
 	c.StopFirst = c.StopFirst || vigil.Newborn
 	err := p.journal.begin(c, time.Now())
@@ -189,7 +189,7 @@ func (p *pass) rejoin(ctx context.Context, c incident.Choice, vigil incident.Vig
 
 // stopNewborn looks at the keys again once nobody can add any.
 func (p *pass) stopNewborn(ctx context.Context) error {
-	err := p.take(ctx, local.Step{Order: incident.Order{Action: incident.Stop}})
+	err := p.take(ctx, local.Step{Order: recovery.Order{Action: recovery.Stop}})
 	if err != nil || p.isNewborn() {
 		return err
 	}
@@ -206,7 +206,7 @@ func (p *pass) finish(ctx context.Context) error {
 	err := p.journal.save()
 	for _, task := range []local.Task{local.Restart, local.ForgetMark} {
 		if err == nil {
-			err = p.take(ctx, local.Step{Order: incident.Order{Action: incident.Finish}, Task: task})
+			err = p.take(ctx, local.Step{Order: recovery.Order{Action: recovery.Finish}, Task: task})
 		}
 	}
 	if err == nil {

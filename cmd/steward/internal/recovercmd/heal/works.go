@@ -6,30 +6,29 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/sides"
 	"etcd-steward/restore/survivor"
 )
 
-// judgeMember returns [incident.Nothing] if this master's etcd is a voter with a quorum and the data of the
-// known cluster, and only then notes the cluster in the journal. It returns [incident.Refuse] for a member
+// judgeMember returns [recovery.Nothing] if this master's etcd is a voter with a quorum and the data of the
+// known cluster, and only then notes the cluster in the journal. It returns [recovery.Refuse] for a member
 // that has a quorum and other data, and the zero value for one that has no quorum or may be healed.
-func (p *pass) judgeMember(ctx context.Context) incident.Choice {
+func (p *pass) judgeMember(ctx context.Context) recovery.Choice {
 	m, e, dir, err := p.own()
 	access, unusable := ownAccess(p.Session)
 	if err != nil || unusable != nil {
-		return incident.Choice{}
+		return recovery.Choice{}
 	}
 	a, j := askOwn(ctx, access), p.journal
 	hadOthers := slices.ContainsFunc(j.Endpoints, func(at endpoint) bool { return at.Member != e.Member() })
 	if a == nil || (hadOthers && examiner.IsNewborn(m, e)) {
-		return incident.Choice{}
+		return recovery.Choice{}
 	}
-	c := incident.Choice{Order: incident.Order{Action: incident.Refuse}, Next: hint.F("{steward recover}")}
+	c := recovery.Choice{Order: recovery.Order{Action: recovery.Refuse}, Next: hint.F("{steward recover}")}
 	_, err = m.Whose(e)
 	_, wal := examiner.LogOf(m, e)
 	differs, isConfirmed := compareData(ctx, access, a)
@@ -51,7 +50,7 @@ func (p *pass) judgeMember(ctx context.Context) incident.Choice {
 		if !isConfirmed && len(a.Members) > 1 {
 			c.Found += " Its data could not be compared with the others'."
 		}
-		j.Cluster, j.Endpoints, j.Mount = incident.ID(a.ClusterID), nil, mountOf(dir)
+		j.Cluster, j.Endpoints, j.Mount = recovery.ID(a.ClusterID), nil, mountOf(dir)
 		for _, listed := range a.Members {
 			for _, url := range listed.Reached() {
 				j.Endpoints = append(j.Endpoints, endpoint{listed.Name, url})
@@ -64,13 +63,13 @@ func (p *pass) judgeMember(ctx context.Context) incident.Choice {
 // compareData compares a member with those that answer, by the hashes that delay no write. Without a hash,
 // both results can be false.
 func compareData(ctx context.Context, access probe.Access, own *probe.Answer) (differs, isConfirmed bool) {
-	v := sides.Whole(ctx, access, &probe.View{Answers: []probe.Answer{*own}})
-	sides.AddHashes(ctx, access, v)
+	v := probe.WholeView(ctx, access, &probe.View{Answers: []probe.Answer{*own}})
+	probe.AddHashes(ctx, access, v)
 	hashed := v.ByID(own.MemberID)
 	confirms := func(other *probe.Answer) bool {
 		return other.MemberID != own.MemberID && other.Hash != nil && *other.Hash == *hashed.Hash
 	}
-	return !incident.Works(incident.Member{ID: incident.ID(own.MemberID)}, incident.SidesOf(v)),
+	return !recovery.Works(recovery.Member{ID: recovery.ID(own.MemberID)}, recovery.SidesOf(v)),
 		hashed != nil && hashed.Hash != nil && slices.ContainsFunc(v.Answering(), confirms)
 }
 

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/restore/datadir"
 )
@@ -43,7 +43,7 @@ func (f *firstMaster) knows(members int) {
 	f.t.Helper()
 	lab.Eventually(f.t, 20*time.Second, "the member works", func() error {
 		c := f.judgeMember(f.t.Context())
-		if c.Action != incident.Nothing || len(f.journal.Endpoints) != members {
+		if c.Action != recovery.Nothing || len(f.journal.Endpoints) != members {
 			return fmt.Errorf("%q, with %v", c.Found, f.journal.Endpoints)
 		}
 		return nil
@@ -55,7 +55,7 @@ func (f *firstMaster) doubts(reason string) {
 	f.t.Helper()
 	known := slices.Clone(f.journal.Endpoints)
 	c := f.judgeMember(f.t.Context())
-	isRight := c.Action == incident.Refuse && strings.Contains(c.Found, reason)
+	isRight := c.Action == recovery.Refuse && strings.Contains(c.Found, reason)
 	if reason == "" {
 		isRight = c.Action == ""
 	}

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/host/setup"
 )
 
 // startAdded starts etcd as a voter that is in the member list, and has never run. A later run repeats what
 // an interruption has left, since the member stays unstarted.
 func (j *job) startAdded(ctx context.Context) error {
-	_, control, e, err := j.ownEtcd()
+	_, ctl, e, err := j.ownEtcd()
 	if err != nil {
 		return err
 	}
@@ -37,9 +37,9 @@ func (j *job) startAdded(ctx context.Context) error {
 	}
 	tag := disk.AsideSuffix(time.Now())
 	settings := map[string]string{"initial-cluster": strings.Join(members, ","), "initial-cluster-state": "existing"}
-	_, err = setup.Configure(control.Machine, e, settings, tag)
+	_, err = control.Configure(ctl.Machine, e, settings, tag)
 	if err == nil {
-		err = j.emptyData(control.Machine, e, dirs, tag)
+		err = j.emptyData(ctl.Machine, e, dirs, tag)
 	}
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (j *job) startAdded(ctx context.Context) error {
 
 // emptyData renames directories, and leaves empty ones: etcd's user may not be able to create them.
 func (j *job) emptyData(m *host.Machine, e *host.Workload, dirs []string, suffix string) error {
-	uid, gid, err := setup.RunsAs(m, e)
+	uid, gid, err := control.RunsAs(m, e)
 	if err != nil {
 		return err
 	}
@@ -70,5 +70,5 @@ func (j *job) emptyData(m *host.Machine, e *host.Workload, dirs []string, suffix
 	if err != nil {
 		return err
 	}
-	return setup.PrepareWAL(m, e, uid, gid)
+	return control.PrepareWAL(m, e, uid, gid)
 }

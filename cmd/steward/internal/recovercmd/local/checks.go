@@ -10,19 +10,19 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/source"
-	"etcd-steward/internal/oldsite"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/install"
+	"etcd-steward/restore/planner"
 )
 
 // checkKit reads this machine's node kit, and checks that its programs are installed.
 func (j *job) checkKit(ctx context.Context) (Outcome, error) {
 	words := slices.Concat([]string{"restore", "kit", "--dry-run", "--set-aside"}, j.KitFlags)
 	err := j.execute(ctx, io.Discard, j.Call.Inherit(words))
-	if _, isIncomplete := errors.AsType[*oldsite.Error](err); isIncomplete { // the restore asks for the rest
+	if _, isIncomplete := errors.AsType[*install.UnmappedHostsError](err); isIncomplete { // the restore asks for the rest
 		return Outcome{}, nil
 	}
 	if errors.Is(err, planner.ErrNoKit) && slices.Contains(j.KitFlags, OthersStay) {

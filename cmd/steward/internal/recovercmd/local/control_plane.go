@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/incident/controlplane"
+	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/kubecmd"
@@ -34,13 +34,13 @@ type change struct {
 }
 
 // lookAtPrograms changes nothing.
-func (j *job) lookAtPrograms(ctx context.Context) []controlplane.Program {
+func (j *job) lookAtPrograms(ctx context.Context) []diagnosis.ProgramResult {
 	m := j.Call.Machine()
-	since := controlplane.EtcdStarted(m)
+	since := diagnosis.EtcdStarted(m)
 	if j.IsRepaired {
 		since = time.Now()
 	}
-	return controlplane.Look(ctx, m, since, j.Call.Note)
+	return diagnosis.CheckControlPlane(ctx, m, since, j.Call.Note)
 }
 
 // checkControlPlane returns a sentence for the last screen. The leases need neither a store nor a secret.

@@ -9,18 +9,18 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/incident/controlplane"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/restore/inplace"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/readyz"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/install"
+	"etcd-steward/restore/planner"
 )
 
 // readyWithin bounds the wait for an API server after its kubelet was restarted.
@@ -72,7 +72,7 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 // the starts of an API server that has failed without its etcd.
 func (j *job) restartKubelet(ctx context.Context) error {
 	m := j.Call.Machine()
-	err := inplace.RestartKubelet(ctx, m, j.Call.Note)
+	err := install.RestartKubelet(ctx, m, j.Call.Note)
 	if err != nil {
 		return err
 	}
@@ -80,12 +80,12 @@ func (j *job) restartKubelet(ctx context.Context) error {
 	for _, w := range m.Part("kube-apiserver") {
 		if hadStray { // its cache would go on from that etcd's revision, and lack everything before
 			j.Call.Note("restarting %s", w.Label())
-			err = setup.NewControl(m).Relaunch(ctx, w, j.Call.Note, nil)
+			err = control.New(m).Relaunch(ctx, w, j.Call.Note, nil)
 		}
 		if err != nil {
 			return err
 		}
-		var gate readyz.Gate
+		var gate host.ReadyPoller
 		began := time.Now()
 		err = wait.Retry{
 			Every: time.Second, Limit: readyWithin,
@@ -95,7 +95,7 @@ func (j *job) restartKubelet(ctx context.Context) error {
 					hint.F("check its log (journalctl, or /var/log/pods), then: {steward recover}"))
 			},
 		}.Do(ctx, func() (bool, error) {
-			if crash := controlplane.KeepsCrashing(ctx, m, w, began); crash != nil {
+			if crash := diagnosis.PodKeepsCrashing(ctx, m, w, began); crash != nil {
 				return true, fail.New(fail.Wanting,
 					fmt.Errorf("etcd is sound, and must not be restored, but %s: %s", crash.Text, crash.Output),
 					hint.F("correct that in %s, then: {steward recover}", crash.File))
@@ -141,21 +141,21 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 	}
 	j.Call.Note("starting stewardd, and waiting for a proven backup")
 	if membercmd.FindDaemonTask(ctx, s).ByHand {
-		return out, provision.Start(ctx)
+		return out, setup.StartDaemon(ctx)
 	}
 	// Until a moved cluster has joined the roster, setup cannot tell it from a stray one beside the
 	// old cluster.
 	err = wait.Retry{
-		Every: 20 * time.Second, Limit: lineage.Grace + time.Minute, FirstReport: time.Nanosecond,
+		Every: 20 * time.Second, Limit: timeline.LiveGrace + time.Minute, FirstReport: time.Nanosecond,
 		Report: func(error) {
-			j.Call.Note("waiting until the old cluster has stored nothing for %v", lineage.Grace)
+			j.Call.Note("waiting until the old cluster has stored nothing for %v", timeline.LiveGrace)
 		},
 	}.Do(ctx, func() (final bool, err error) {
 		out, err = j.setUpDaemon(ctx)
-		return !errors.Is(err, lineage.ErrStray), err
+		return !errors.Is(err, timeline.ErrStray), err
 	})
 	// On a store without a roster, the masters of one restore all begin as the first one.
-	if errors.Is(err, provision.ErrSetUpMeanwhile) {
+	if errors.Is(err, setup.ErrSetUpMeanwhile) {
 		page := s.Page()
 		page.Line("[ ] Another master has printed the new join code. Give it to %s, by typing there:",
 			command.Hostname())

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/statefile"
 )
 
 // formerMark has the voters that are expected back. Each etcd of the machine has its own.
@@ -22,7 +22,7 @@ func formerMark(c *command.Call) string {
 	return "former-" + filepath.Base(c.Flags.Cluster+"-"+c.Flags.Etcd)
 }
 
-func noteFormer(c *command.Call, voters []incident.Member) error {
+func noteFormer(c *command.Call, voters []recovery.Member) error {
 	marks := marksOf(c)
 	if len(voters) == 0 {
 		err := os.Remove(filepath.Join(marks.dir, formerMark(c)))
@@ -31,15 +31,15 @@ func noteFormer(c *command.Call, voters []incident.Member) error {
 		}
 		return err
 	}
-	return statefile.Write(marks.dir, formerMark(c), voters)
+	return atomicfile.WriteState(marks.dir, formerMark(c), voters)
 }
 
-func readFormer(c *command.Call) ([]incident.Member, error) {
+func readFormer(c *command.Call) ([]recovery.Member, error) {
 	file := filepath.Join(marksOf(c).dir, formerMark(c))
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	voters, err := statefile.Read[[]incident.Member](filepath.Split(file))
+	voters, err := atomicfile.ReadState[[]recovery.Member](filepath.Split(file))
 	if err != nil {
 		return nil, fail.Hint(fmt.Errorf("read which voters are expected back, from %s: %w", file, err),
 			hint.F("to go on without that list: {mv %s %[1]s.damaged}", file))

@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/forge"
 )
 
 // TestReadFormer: only a missing file says that no voter is expected back.
 func TestReadFormer(t *testing.T) {
-	voters := []incident.Member{{Name: "m3"}}
+	voters := []recovery.Member{{Name: "m3"}}
 	for name, harm := range map[string]func(file string) error{
 		"cut off":     func(file string) error { return os.Truncate(file, 5) },
 		"empty":       func(file string) error { return os.Truncate(file, 0) },

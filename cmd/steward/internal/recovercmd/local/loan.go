@@ -6,9 +6,9 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/internal/backup/nesting"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo"
 )
 
 // A Loan lets a master read one node kit, without the identity and without S3 keys that can read backups.
@@ -35,7 +35,7 @@ func (j *job) lendKit(ctx context.Context) (Loan, error) {
 	if err != nil {
 		return Loan{}, err
 	}
-	all := kits.Of(r.Documents())
+	all := kit.StoreOf(r.Documents())
 	found, err := all.Find(ctx, j.KitOf, "")
 	if err != nil {
 		return Loan{}, err
@@ -49,7 +49,7 @@ func (j *job) lendKit(ctx context.Context) (Loan, error) {
 	if err != nil {
 		return Loan{}, err
 	}
-	settings.URL = nesting.StoreURL(r.Store())
+	settings.URL = repo.StoreURL(r.Store())
 	links, err := settings.LinksTo(ctx, []string{r.Cluster() + "/" + found.Object.Key}, loanValid)
 	return Loan{FileKeys: keys.Bytes(), Links: links}, err
 }

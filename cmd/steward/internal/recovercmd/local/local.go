@@ -1,6 +1,3 @@
-// Package local is this machine's part in `steward recover`. It gathers the facts that package incident
-// judges, and takes a step by running the command that a person would type. So each step has that command's
-// gates, journal, rollback and entry in the audit log.
 package local
 
 import (
@@ -14,12 +11,12 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/controlplane"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
 )
 
 // A Runner executes a command line of steward, without the program's name.
@@ -43,7 +40,7 @@ type Machine struct {
 // Secrets are those that one request needs. They stay in memory.
 type Secrets struct {
 	// Keys replace the machine's own S3 keys for the request.
-	Keys         provision.Keys `json:"keys,omitzero"`
+	Keys         setup.Keys     `json:"keys,omitzero"`
 	SessionToken string         `json:"session_token,omitempty"`
 	Identities   []age.Identity `json:"-"`
 	PlanCode     string         `json:"plan_code,omitempty"`
@@ -53,8 +50,8 @@ type Secrets struct {
 	Login string `json:"login,omitempty"`
 	Loan  Loan   `json:"loan,omitzero"`
 	// DaemonKeys and JoinCode are for stewardd, which keeps the keys.
-	DaemonKeys provision.Keys `json:"daemon_keys,omitzero"`
-	JoinCode   string         `json:"join_code,omitempty"`
+	DaemonKeys setup.Keys `json:"daemon_keys,omitzero"`
+	JoinCode   string     `json:"join_code,omitempty"`
 	// Card is the person's recovery card. It has no secret, but each request needs it.
 	Card string `json:"card,omitempty"`
 	// AzureSecret is that of [config.Options].
@@ -63,8 +60,8 @@ type Secrets struct {
 
 // A Step is an order, with what the person has added to it.
 type Step struct {
-	incident.Order
-	// Task is the part of [incident.Finish] or [incident.ApplyCard] that is meant.
+	recovery.Order
+	// Task is the part of [recovery.Finish] or [recovery.ApplyCard] that is meant.
 	Task   Task `json:"task,omitempty"`
 	Manner `json:"manner,omitzero"`
 	// Agreed says that the person has agreed to it.
@@ -81,7 +78,7 @@ type Step struct {
 	// KitFlags are for each command that can restore a node kit.
 	KitFlags []string `json:"kit_flags,omitempty"`
 	Card     string   `json:"card,omitempty"`
-	// HasMoved is that of [incident.Unfinished], for [Verify].
+	// HasMoved is that of [recovery.Unfinished], for [Verify].
 	HasMoved bool `json:"has_moved,omitempty"`
 	// KitOf is the host whose node kit [LendKit] opens.
 	KitOf string `json:"kit_of,omitempty"`
@@ -148,7 +145,7 @@ type Outcome struct {
 	// Checked says how far Kubernetes was checked, if not in full.
 	Checked string `json:"checked,omitempty"`
 	// Programs are the result of [CheckControlPlane].
-	Programs []controlplane.Program `json:"programs,omitempty"`
+	Programs []diagnosis.ProgramResult `json:"programs,omitempty"`
 	// IsNewHost reports a new signing key. Replaces is the lost host whose key is still trusted, if known.
 	IsNewHost bool   `json:"new_host,omitempty"`
 	Replaces  string `json:"replaces,omitempty"`
@@ -194,14 +191,14 @@ type job struct {
 func (j *job) steward(ctx context.Context, words []string, secret ...string) error {
 	j.Call.Note("running: %s", hint.F("{steward %s}", words).Elsewhere())
 	answer := j.Call.Stderr
-	if j.Action.Weight() >= incident.Rejoin.Weight() || j.Action == incident.Readdress {
+	if j.Action.Weight() >= recovery.Rejoin.Weight() || j.Action == recovery.Readdress {
 		answer = io.Discard
 	}
 	return j.execute(ctx, answer, append(secret, j.Call.Inherit(words)...))
 }
 
 func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) error {
-	defer heaplimit.Set(math.MaxInt64) // a command that streams has set a limit for itself
+	defer platform.SetHeapLimit(math.MaxInt64) // a command that streams has set a limit for itself
 	env := j.Call.Env
 	env.Stdout = stdout
 	if j.Call.JSON() {
@@ -223,7 +220,7 @@ func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) erro
 			return marks.notePlan(p.ID, j.Step)
 		},
 	}
-	if j.Action == incident.Renew { // no later step would read the mark
+	if j.Action == recovery.Renew { // no later step would read the mark
 		env.Parent.Leave = func(tasks string) error { j.left = tasks; return nil }
 	}
 	return j.Run(ctx, env, args)
@@ -262,7 +259,7 @@ const (
 // ExportedKeys returns the S3 keys in the environment.
 func ExportedKeys() Secrets {
 	return Secrets{
-		Keys:         provision.Keys{ID: os.Getenv(keyVariable), Secret: os.Getenv(secretVariable)},
+		Keys:         setup.Keys{ID: os.Getenv(keyVariable), Secret: os.Getenv(secretVariable)},
 		SessionToken: os.Getenv(tokenVariable),
 	}
 }
@@ -292,7 +289,7 @@ func export(s Secrets) (err error) {
 }
 
 // KeepKeys leaves S3 keys in the environment, for the audit entry that is written when the command has ended.
-func KeepKeys(keys provision.Keys) error { return export(Secrets{Keys: keys}) }
+func KeepKeys(keys setup.Keys) error { return export(Secrets{Keys: keys}) }
 
 // loginVariable is etcdctl's, which steward reads too.
 const loginVariable = "ETCDCTL_USER"

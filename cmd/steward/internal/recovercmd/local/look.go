@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/controlplane"
-	"etcd-steward/cmd/internal/incident/diagnosis"
-	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/healthcmd"
@@ -25,13 +25,12 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership/health"
 )
 
 // Look returns what this machine knows. It changes nothing.
-func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Master, err error) {
+func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts recovery.Master, err error) {
 	if os.Geteuid() != 0 && host.InPod() {
 		return facts, fail.New(fail.Usage, errors.New("no member runs behind steward in this container"),
 			hint.F("type it in the pod of one, which {steward health} names: %s", host.RecoverInPod("MEMBER")))
@@ -40,7 +39,7 @@ func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Mas
 		return facts, fail.New(fail.Usage, errors.New("recover needs root"),
 			hint.F("run it with sudo; or from here: {steward recover --ssh HOSTS}"))
 	}
-	_, err = provision.Machine{Root: "/"}.ShareProxy() // ssh and sudo drop the person's variables
+	_, err = setup.Machine{Root: "/"}.ShareProxy() // ssh and sudo drop the person's variables
 	if err != nil {
 		return facts, err
 	}
@@ -66,10 +65,10 @@ type look struct {
 	quiet   *command.Session
 	machine *host.Machine
 	own     *host.Workload // nil if there is none
-	facts   incident.Master
+	facts   recovery.Master
 	// start is the latest of that etcd, and ended its error.
 	start diagnosis.Start
-	ended *incident.Cause
+	ended *recovery.Cause
 	// doubt is that about an etcd that runs.
 	doubt examiner.Doubt
 	// isRolledBack reports that the change in the marks was a restore, and has been taken back.
@@ -104,7 +103,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if l.unattended {
 		in.View.SetSnapshots(nil)
 	}
-	l.facts = incident.Observe(in, l.CompleteFindings(health.Judge(in)))
+	l.facts = recovery.Observe(in, l.CompleteFindings(health.Judge(in)))
 	f := &l.facts
 	store.CompareRunning(in.View, disk.Member, founding.At)
 	f.Host = command.Hostname()
@@ -121,7 +120,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if l.blind != nil && f.Obstacle == nil { // otherwise the same file keeps etcd from starting
 		return l.blind
 	}
-	if f.Disk.State == incident.InUse {
+	if f.Disk.State == recovery.InUse {
 		f.Disk.Founded, f.Disk.IsYoung = founding.At, founding.IsYoung()
 	}
 	l.findNewSite(ctx)
@@ -140,7 +139,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 
 func (l *look) findStart(ctx context.Context) {
 	if l.own != nil {
-		l.start = diagnosis.Settled(ctx, setup.NewControl(l.machine), l.own)
+		l.start = diagnosis.Settled(ctx, control.New(l.machine), l.own)
 		l.ended = l.start.Ended(ctx)
 	}
 }
@@ -208,9 +207,9 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 		f.Disk.Surplus = in.Surplus.Text
 	}
 	if answer != nil {
-		f.Disk = incident.Disk{
-			State: incident.InUse, Dir: f.Disk.Dir, Cluster: incident.ID(answer.ClusterID),
-			Member: incident.ID(answer.MemberID), Revision: answer.Revision, Index: answer.Index,
+		f.Disk = recovery.Disk{
+			State: recovery.InUse, Dir: f.Disk.Dir, Cluster: recovery.ID(answer.ClusterID),
+			Member: recovery.ID(answer.MemberID), Revision: answer.Revision, Index: answer.Index,
 			Reach: answer.Revision + int64(answer.Unapplied()), //nolint:gosec // a count of entries
 		}
 		f.Disk.SurplusStatus = fact.Found(false) // package sides compares a member that answers
@@ -224,7 +223,7 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 		l.findBlank(ctx, stored)
 		return
 	}
-	f.Self = incident.Member{ID: f.Disk.Member}
+	f.Self = recovery.Member{ID: f.Disk.Member}
 	if f.Controller = l.machine.Controller(); f.Controller != nil {
 		if at, err := url.Parse(stored.PeerURL); err == nil && f.Controller.PeerAddress == "" {
 			f.Controller.PeerAddress = at.Hostname()
@@ -240,7 +239,7 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 	if l.own == nil {
 		return
 	}
-	if answer == nil && f.Disk.State == incident.InUse {
+	if answer == nil && f.Disk.State == recovery.InUse {
 		members, _ := healthcmd.AskOwnPeerPort(ctx, l.machine, l.own)
 		f.Disk.Voters = healthcmd.VotersOf(members)
 	}
@@ -250,20 +249,20 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 	}
 }
 
-func memberHere(members []incident.Member) incident.Member {
+func memberHere(members []recovery.Member) recovery.Member {
 	for _, m := range members {
 		if address.CheckHere(m.PeerURL) == nil {
 			return m
 		}
 	}
-	return incident.Member{}
+	return recovery.Member{}
 }
 
 // findBlank describes a machine that only the store can make a member.
-func (l *look) findBlank(ctx context.Context, self incident.Member) {
+func (l *look) findBlank(ctx context.Context, self recovery.Member) {
 	f := &l.facts
-	f.Sides = slices.DeleteFunc(f.Sides, func(s incident.Side) bool { return s.Cluster == f.Disk.Cluster })
-	f.Disk = incident.Disk{State: incident.NoData}
+	f.Sides = slices.DeleteFunc(f.Sides, func(s recovery.Side) bool { return s.Cluster == f.Disk.Cluster })
+	f.Disk = recovery.Disk{State: recovery.NoData}
 	f.Store.Break = false // only the package's etcd can have contradicted it
 	f.Self, f.Running = self, false
 	_, err := exec.LookPath("kubeadm")
@@ -273,7 +272,7 @@ func (l *look) findBlank(ctx context.Context, self incident.Member) {
 }
 
 // listening returns the other members whose peer ports are open.
-func listening(ctx context.Context, members []incident.Member, self incident.Member) (names []string) {
+func listening(ctx context.Context, members []recovery.Member, self recovery.Member) (names []string) {
 	isOpen := make([]bool, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -313,7 +312,7 @@ func (l *look) findLayout(in health.Input) {
 	if foreign != nil && errors.Is(foreign, in.Unrestorable) && l.own != nil && l.own.CheckWritable() == nil {
 		f.ForeignAdvice = fail.HintOf(foreign)
 	}
-	f.HasControlPlane = m.Owner == nil && controlplane.Exists(m)
+	f.HasControlPlane = m.Owner == nil && diagnosis.HasControlPlane(m)
 }
 
 // findOtherEtcds keeps a master from counting as whole while another etcd of it has no data.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/healthcmd"
-	"etcd-steward/internal/host/setup"
-	"etcd-steward/membership/health"
+	"etcd-steward/internal/host/control"
 )
 
 // findCauses says why this machine's etcd does not work, and what would keep a new one from working.
@@ -20,13 +20,13 @@ func (l *look) findCauses(ctx context.Context, in health.Input) {
 	if l.own == nil || f.Blank {
 		return
 	}
-	hasQuorum := slices.ContainsFunc(f.Sides, func(s incident.Side) bool { return s.Quorum })
-	if f.Disk.State == incident.NoData && !hasQuorum { // a restore is next, and would pass such data over
+	hasQuorum := slices.ContainsFunc(f.Sides, func(s recovery.Side) bool { return s.Quorum })
+	if f.Disk.State == recovery.NoData && !hasQuorum { // a restore is next, and would pass such data over
 		f.Doubt = examiner.Earlier(ctx, l.machine, l.own, examiner.Founding{}).Cause
 	}
 	healthcmd.FindCauses(ctx, own, f)
-	if f.Disk.State == incident.Sound && setup.WrongOwner(l.machine, l.own) != "" {
-		owner, _ := setup.DataOwner(l.machine, l.own)
+	if f.Disk.State == recovery.Sound && control.WrongOwner(l.machine, l.own) != "" {
+		owner, _ := control.DataOwner(l.machine, l.own)
 		f.Disk.RightOwner = owner.String()
 	}
 	healthcmd.ContactPeers(ctx, own, f)

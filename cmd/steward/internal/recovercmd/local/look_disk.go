@@ -7,17 +7,17 @@ import (
 	"os"
 	"path/filepath"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/restore/datadir"
 )
 
 // readDisk checks this machine's data directory as `restore survivor` does, unless etcd runs on it.
-func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
+func (l *look) readDisk(ctx context.Context, running bool) recovery.Disk {
 	switch owner := l.machine.Owner; {
 	case l.own != nil:
 	case owner != nil && owner.DataDir != "":
@@ -25,15 +25,15 @@ func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
 	case owner != nil, len(l.machine.Missed) > 0:
 		return unknownDisk
 	default:
-		return incident.Disk{State: incident.NoData}
+		return recovery.Disk{State: recovery.NoData}
 	}
 	dir, err := l.own.DataDir()
 	if err != nil { // the layout is foreign
 		return unknownDisk
 	}
 	id, unknown := l.machine.Whose(l.own)
-	inUse := incident.Disk{
-		State: incident.InUse, Dir: dir, Cluster: incident.ID(id.Cluster), Member: incident.ID(id.Member),
+	inUse := recovery.Disk{
+		State: recovery.InUse, Dir: dir, Cluster: recovery.ID(id.Cluster), Member: recovery.ID(id.Member),
 	}
 	_, err = os.Lstat(datadir.DBPath(l.machine.Path(dir)))
 	hasFiles := !errors.Is(unknown, host.ErrNoIdentity) || !errors.Is(err, fs.ErrNotExist)
@@ -44,20 +44,20 @@ func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
 	q := examiner.Request{Dir: l.machine.Path(dir), WALDir: wal}
 	if hasFiles {
 		q.Thorough = &examiner.Thorough{
-			Scratch: filepath.Join(l.StateDir(), "survivors"), Programs: setup.Binaries(l.machine, l.own),
+			Scratch: filepath.Join(l.StateDir(), "survivors"), Programs: control.Binaries(l.machine, l.own),
 		}
 		q.Thorough.Own, q.Thorough.Checker = fromfile.Children()
 	}
 	found := l.examineDisk(ctx, q, dir)
-	if found.State == incident.InUse { // etcd has started meanwhile
+	if found.State == recovery.InUse { // etcd has started meanwhile
 		return inUse
 	}
 	return found
 }
 
-var unknownDisk = incident.Disk{State: incident.NotChecked, Unchecked: "steward does not know where it is"}
+var unknownDisk = recovery.Disk{State: recovery.NotChecked, Unchecked: "steward does not know where it is"}
 
-func (l *look) examineDisk(ctx context.Context, q examiner.Request, dir string) incident.Disk {
+func (l *look) examineDisk(ctx context.Context, q examiner.Request, dir string) recovery.Disk {
 	found := examiner.Directory(ctx, q)
 	l.known = append(l.known, found.ClientURLs...)
 	found.Dir = dir
@@ -65,7 +65,7 @@ func (l *look) examineDisk(ctx context.Context, q examiner.Request, dir string) 
 }
 
 // findDoubt comes before the survey, since the earlier data may name members that still run.
-func (l *look) findDoubt(ctx context.Context, h *lineage.History) examiner.Founding {
+func (l *look) findDoubt(ctx context.Context, h *timeline.History) examiner.Founding {
 	suspect := examiner.NewSuspect(l.Session, l.machine, l.own, h)
 	if !l.start.Down {
 		l.doubt = suspect.Doubt(ctx)

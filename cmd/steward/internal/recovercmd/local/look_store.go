@@ -12,23 +12,21 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/restore/cluster"
-	"etcd-steward/restore/handover"
+	"etcd-steward/restore/planner"
 )
 
 // storeWithin bounds each question to the store. A stopped etcd can often be repaired without it.
@@ -45,7 +43,7 @@ func (l *look) readStore(ctx context.Context) examiner.StoreFacts {
 	s.NeedsIdentity = s.Configured && !encryption.None && encryption.IdentityFile == ""
 	isRefused := errors.Is(facts.Err, store.BadCredentials) || errors.Is(facts.Err, store.Denied)
 	s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == "" &&
-		ability.OfURL(l.Config.Store).Settings != ability.Azure
+		store.AbilitiesOfURL(l.Config.Store).Settings != store.AzureBlock
 	recipients, _ := l.Config.Recipients() // a step reports the error
 	for _, r := range recipients {
 		key, isPrinted := r.(fmt.Stringer)
@@ -71,7 +69,7 @@ func (l *look) readStore(ctx context.Context) examiner.StoreFacts {
 
 // hasKeys reports whether stewardd has S3 keys on this machine.
 func (l *look) hasKeys() bool {
-	return provision.Machine{Root: "/"}.StoredKeys().ID != "" || l.Config.S3.AccessKeyIDFile != ""
+	return setup.Machine{Root: "/"}.StoredKeys().ID != "" || l.Config.S3.AccessKeyIDFile != ""
 }
 
 // findNewSite says what a machine without data has for taking the place of an old master.
@@ -80,7 +78,7 @@ func (l *look) findNewSite(ctx context.Context) {
 	if !f.NeedsKit() || len(l.quiet.Repos) == 0 {
 		return
 	}
-	hosts, err := kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx)
+	hosts, err := kit.StoreOf(l.quiet.Repos[0].Documents()).Hosts(ctx)
 	f.Store.KitHosts, f.Store.KitStatus = hosts, fact.Found(len(hosts) > 0)
 	if err != nil {
 		f.Store.KitStatus = fact.Failed(err)
@@ -91,7 +89,7 @@ func (l *look) findNewSite(ctx context.Context) {
 }
 
 // ownAddress returns the address that this machine would use towards the old masters, or else its only one.
-func ownAddress(old []incident.Member, all []string) string {
+func ownAddress(old []recovery.Member, all []string) string {
 	for _, m := range old {
 		peer, err := url.Parse(m.PeerURL)
 		if err != nil || net.ParseIP(peer.Hostname()) == nil {
@@ -169,7 +167,7 @@ func (l *look) findPlanIn(ctx context.Context, url string) error {
 	if err != nil || p == nil {
 		return err
 	}
-	found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
+	found := &recovery.Plan{ID: p.ID, Kind: recovery.OtherPlan, Title: p.Title, By: p.MadeBy}
 	switch {
 	case current.Status.Phase == plan.RollingBack:
 	case p.Kind == cluster.Kind:
@@ -191,12 +189,12 @@ func isPartDone(st *plan.Status, party string) bool {
 	})
 }
 
-func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Status) {
+func (l *look) describeRestore(found *recovery.Plan, p *plan.Plan, st *plan.Status) {
 	b, err := cluster.BasisOf(p)
 	if err != nil {
 		return
 	}
-	found.Kind, found.Revision = incident.RestorePlan, int64(b.NewRevision)-b.Bump
+	found.Kind, found.Revision = recovery.RestorePlan, int64(b.NewRevision)-b.Bump
 	found.Snapshot, found.Made = restorationOf(b, st).Snapshot, p.Made
 	found.IsRecent = time.Since(p.Made) < time.Hour
 	party, err := restorecmd.PartyHere(l.Session, p)
@@ -210,11 +208,11 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 	isDone := st.Phase == plan.Done
 	found.Late = isDone && slices.Contains(st.Behind(), party)
 	// The command that ended the plan was killed before it had forgotten the plan's keys.
-	hasKeys := handover.Remembered(filepath.Join(l.StateDir(), "plans", p.ID))
+	hasKeys := cluster.HasOneTimeIdentity(filepath.Join(l.StateDir(), "plans", p.ID))
 	isUntidy := isDone && len(st.Behind()) == 0 && hasKeys
 	found.Mine = (!st.Finished && (found.Leads || !isPartDone(st, party))) || found.Late || isUntidy
 
-	restored, disk := incident.ID(uint64(b.ClusterID)), l.facts.Disk
+	restored, disk := recovery.ID(uint64(b.ClusterID)), l.facts.Disk
 	isRecent := isDone && st.Authenticated && time.Since(st.Changed) < time.Hour
 	if isRecent && disk.Cluster == restored && disk.Revision >= int64(b.NewRevision) {
 		l.facts.JustRestored = restored
@@ -222,7 +220,7 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 }
 
 // describeConsent says whether a restore was given up before it stopped anything, and what was confirmed.
-func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans *plancmd.Plans, p *plan.Plan,
+func (l *look) describeConsent(ctx context.Context, found *recovery.Plan, plans *plancmd.Plans, p *plan.Plan,
 	st *plan.Status,
 ) {
 	hasStopped := false
@@ -247,20 +245,20 @@ func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans 
 	}
 }
 
-func describeChange(found *incident.Plan, p *plan.Plan, st *plan.Status, here plan.Machine) {
+func describeChange(found *recovery.Plan, p *plan.Plan, st *plan.Status, here plan.Machine) {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
 		return
 	}
-	found.Kind = incident.MemberPlan
+	found.Kind = recovery.MemberPlan
 	found.Leads = slices.ContainsFunc(st.Parties, func(party plan.PartyStatus) bool {
 		isUnclaimed := party.Machine == plan.Machine{} && p.MadeBy == command.Hostname()
 		return party.Party == membership.Operator && (party.Machine == here || isUnclaimed)
 	})
 	joins := b.Adds != nil && address.CheckHere(b.Adds.PeerURL) == nil
 	if joins {
-		found.Adds = incident.Member{Name: b.Adds.Name, PeerURL: b.Adds.PeerURL}
-		found.Adds.ID = incident.ID(uint64(b.Removes))
+		found.Adds = recovery.Member{Name: b.Adds.Name, PeerURL: b.Adds.PeerURL}
+		found.Adds.ID = recovery.ID(uint64(b.Removes))
 	}
 	found.Mine = found.Leads || (joins && !isPartDone(st, b.Adds.Name))
 }
@@ -268,9 +266,9 @@ func describeChange(found *incident.Plan, p *plan.Plan, st *plan.Status, here pl
 // restoredFor is how long a repeated command means the same restore. A nightly job gets a new one.
 const restoredFor = 12 * time.Hour
 
-func restorationOf(b cluster.Basis, st *plan.Status) *incident.Restoration {
-	r := &incident.Restoration{
-		Cluster: incident.ID(uint64(b.ClusterID)), Revision: int64(b.NewRevision) - b.Bump, Done: st.Changed,
+func restorationOf(b cluster.Basis, st *plan.Status) *recovery.Restoration {
+	r := &recovery.Restoration{
+		Cluster: recovery.ID(uint64(b.ClusterID)), Revision: int64(b.NewRevision) - b.Bump, Done: st.Changed,
 	}
 	if b.Revision == 0 {
 		r.Snapshot = string(b.Snapshot)
@@ -309,7 +307,7 @@ func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans, p *plan.Pl
 	l.findRestored(p, st)
 	b, err := cluster.BasisOf(p)
 	// Release 0.6.0 has left the mark of a change empty.
-	if err != nil || !isChanged || (by != id && by != "") || l.facts.Disk.Cluster != incident.ID(uint64(b.ClusterID)) {
+	if err != nil || !isChanged || (by != id && by != "") || l.facts.Disk.Cluster != recovery.ID(uint64(b.ClusterID)) {
 		return
 	}
 	u := &l.facts.Unfinished
@@ -327,7 +325,7 @@ func (l *look) findUnfinished(ctx context.Context) {
 	if l.facts.Blank && l.Config.Trust.RosterKey != "" && len(l.quiet.Repos) > 0 && l.facts.Store.Problem == "" {
 		bounded, cancel := context.WithTimeout(ctx, storeWithin)
 		defer cancel()
-		u.NeedsCode = provision.MustJoin(bounded, l.Config, l.quiet.Repos[0])
+		u.NeedsCode = setup.MustJoin(bounded, l.Config, l.quiet.Repos[0])
 	}
 	if !u.Changed || l.Config.Store == "" || l.facts.Blank {
 		return
@@ -336,6 +334,6 @@ func (l *look) findUnfinished(ctx context.Context) {
 	u.DaemonDown, u.NeedsCode = !daemon.IsDone(), daemon.NeedsCode()
 	// If this look had no keys either, the machine has a role or a profile.
 	u.NeedsKeys = u.DaemonDown && !daemon.ByHand && !l.hasKeys() && ExportedKeys().Keys.ID != "" &&
-		ability.OfURL(l.Config.Store).Settings == ability.S3
+		store.AbilitiesOfURL(l.Config.Store).Settings == store.S3Block
 	l.findURLs(ctx)
 }

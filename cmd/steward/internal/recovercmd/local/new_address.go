@@ -7,10 +7,9 @@ import (
 	"net/url"
 	"time"
 
-	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/statefile"
-	"etcd-steward/restore/move"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/restore/install"
 )
 
 // A newAddress is the content of addressMark: Kubernetes' only master is changing its address.
@@ -34,13 +33,13 @@ func (m marks) newAddress() *newAddress {
 }
 
 func (m marks) noteAddress(a *newAddress) error {
-	return errors.Join(m.noteChange(byOther), statefile.Write(m.dir, addressMark, a))
+	return errors.Join(m.noteChange(byOther), atomicfile.WriteState(m.dir, addressMark, a))
 }
 
-func (a *newAddress) siteMap() *move.Map {
+func (a *newAddress) siteMap() *install.AddressMap {
 	u, _ := url.Parse(a.PeerURL) // address.IsHere has parsed it
-	return &move.Map{
-		Members: []move.Member{{Old: a.Member, New: a.Member, IP: u.Hostname()}},
+	return &install.AddressMap{
+		Members: []install.MappedMember{{Old: a.Member, New: a.Member, IP: u.Hostname()}},
 		Hosts:   map[string]string{a.Old: u.Hostname()},
 	}
 }
@@ -64,7 +63,7 @@ func (j *job) readdress(ctx context.Context) error {
 		return err
 	}
 	m, marks := s.Machine(), marksOf(j.Call)
-	gone, a := inplace.FindNewAddress(m, e), marks.newAddress()
+	gone, a := install.FindNewAddress(m, e), marks.newAddress()
 	switch {
 	case gone != nil && len(m.Part("kube-apiserver")) > 0:
 		a = &newAddress{Member: j.Member.Name, Old: gone.Old, PeerURL: j.Member.PeerURL, Began: time.Now()}
@@ -100,7 +99,7 @@ func (j *job) restart(ctx context.Context) error {
 	if err != nil || a == nil {
 		return err
 	}
-	err = inplace.RestartStale(ctx, j.Call.Machine(), j.Call.Note)
+	err = install.RestartStaleControlPlane(ctx, j.Call.Machine(), j.Call.Note)
 	if err != nil || a.Updated {
 		return err
 	}

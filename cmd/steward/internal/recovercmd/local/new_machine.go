@@ -5,26 +5,26 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/restore/planner"
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/backup/settings"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/planner"
 )
 
 // findPackaged returns the directory of an etcd that only a package has installed; nil if there is none.
-func (l *look) findPackaged(ctx context.Context) *incident.Disk {
+func (l *look) findPackaged(ctx context.Context) *recovery.Disk {
 	if len(l.machine.Etcds) == 0 || l.machine.HasMember() {
 		return nil
 	}
 	f := l.facts
-	if f.Disk.State == incident.InUse && f.Disk.Revision == 0 && l.own != nil {
+	if f.Disk.State == recovery.InUse && f.Disk.Revision == 0 && l.own != nil {
 		// The survey has used the cluster's TLS and login, which an etcd without settings lacks.
 		own := probe.Access{Endpoints: []string{"http://127.0.0.1:2379"}}
 		v, err := probe.Look(ctx, own, probe.Options{GivenOnly: true})
@@ -58,7 +58,7 @@ func printUnprotected(s *command.Session, page *term.Page) {
 }
 
 func printProtections(page *term.Page, cfg *config.Config, host string, members int) {
-	provision.Machine{Root: "/"}.LackingURLs(cfg).PrintItem(page, host)
+	setup.Machine{Root: "/"}.LackingURLs(cfg).PrintItem(page, host)
 	if members > 1 && !cfg.Clusters[0].HealingChosen() {
 		page.Line("[ ] %s does not heal itself. To turn that on, type there:", host)
 		page.Line("      %s", hint.F("{steward setup --heal}").Elsewhere())
@@ -69,20 +69,20 @@ func printProtections(page *term.Page, cfg *config.Config, host string, members 
 func (l *look) findURLs(ctx context.Context) {
 	u := &l.facts.Unfinished
 	_, wasEmpty := marksOf(l.Call).read(emptyMark)
-	lacking := provision.Machine{Root: "/"}.LackingURLs(l.Config)
+	lacking := setup.Machine{Root: "/"}.LackingURLs(l.Config)
 	if !u.DaemonDown || !wasEmpty && !u.NeedsCode || l.Config.Encryption.None || len(l.quiet.Repos) == 0 ||
-		lacking == (provision.Lacking{}) {
+		lacking == (setup.Lacking{}) {
 		return
 	}
-	if _, hasKit := provision.KeptURLs(l.StateDir(), l.quiet.Repos[0]); hasKit {
+	if _, hasKit := setup.KeptURLs(l.StateDir(), l.quiet.Repos[0]); hasKit {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	masters, _ := settings.Read(ctx, l.quiet.Repos[0]) // they decide only about a question
+	masters, _ := repo.ReadSettings(ctx, l.quiet.Repos[0]) // they decide only about a question
 	u.LacksURLs = true
 	u.KitsHaveURLs = slices.ContainsFunc(masters,
-		func(m settings.Master) bool { return m.Notifies || m.Pings })
+		func(m repo.MasterSettings) bool { return m.Notifies || m.Pings })
 }
 
 // fetchURLs leaves the URLs of another master's kit for setup.
@@ -97,7 +97,7 @@ func (j *job) fetchURLs(ctx context.Context) error {
 	if err != nil || len(urls) == 0 {
 		return err
 	}
-	return provision.KeepURLs(s.StateDir(), quiet.Repos[0], urls)
+	return setup.KeepURLs(s.StateDir(), quiet.Repos[0], urls)
 }
 
 // enrollSuccessor is enroll with a mark of the lost host, which a later run could not tell.
@@ -144,5 +144,5 @@ func (j *job) rosterHosts(ctx context.Context) ([]trust.Pin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return roster.Hosts(ctx, r.Documents())
+	return coord.RosterHosts(ctx, r.Documents())
 }

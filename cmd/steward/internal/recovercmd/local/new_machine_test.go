@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/internal/config"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/term"
 )
 

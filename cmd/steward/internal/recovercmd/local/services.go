@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/cmd/internal/health/diagnosis"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/wait"
 )
@@ -24,7 +24,7 @@ const servesWithin = 30 * time.Second
 const beginsWithin = 12 * time.Second
 
 // ownEtcd returns this machine's etcd, and what controls it.
-func (j *job) ownEtcd() (*command.Session, *setup.Control, *host.Workload, error) {
+func (j *job) ownEtcd() (*command.Session, *control.Control, *host.Workload, error) {
 	s, err := j.Session()
 	if err != nil {
 		return nil, nil, nil, err
@@ -78,7 +78,7 @@ const refusesWithin = 3 * time.Second
 
 // watchKubelet returns the failure of a kubelet that has just been started. The later waits would see only
 // the next failure, after systemd's pause.
-func watchKubelet(ctx context.Context, control *setup.Control, e *host.Workload, began time.Time) error {
+func watchKubelet(ctx context.Context, control *control.Control, e *host.Workload, began time.Time) error {
 	_, err := wait.Until(ctx, refusesWithin/10, refusesWithin, func() (bool, error) {
 		return control.Machine.PodProcess(e) != 0, control.CheckStart(ctx, e, began)
 	})
@@ -86,7 +86,7 @@ func watchKubelet(ctx context.Context, control *setup.Control, e *host.Workload,
 }
 
 // awaitStart returns once etcd serves or has failed, or after a limit.
-func awaitStart(ctx context.Context, s *command.Session, control *setup.Control, e *host.Workload,
+func awaitStart(ctx context.Context, s *command.Session, control *control.Control, e *host.Workload,
 	began time.Time,
 ) error {
 	_, err := wait.Until(ctx, time.Second, servesWithin, func() (bool, error) {
@@ -99,14 +99,14 @@ func awaitStart(ctx context.Context, s *command.Session, control *setup.Control,
 }
 
 // release lets a workload start. A mask is a person's setting, so they must learn that it is gone.
-func (j *job) release(ctx context.Context, control *setup.Control, w *host.Workload) error {
+func (j *job) release(ctx context.Context, control *control.Control, w *host.Workload) error {
 	if w.Service != nil && w.Service.Masked {
 		j.Call.Note("unmasking %s", w.Unit)
 	}
 	return control.Release(ctx, w)
 }
 
-func (j *job) resume(ctx context.Context, control *setup.Control, w *host.Workload) error {
+func (j *job) resume(ctx context.Context, control *control.Control, w *host.Workload) error {
 	err := j.release(ctx, control, w)
 	if err != nil {
 		return err
@@ -115,18 +115,18 @@ func (j *job) resume(ctx context.Context, control *setup.Control, w *host.Worklo
 }
 
 // begin starts a workload that is not held. systemd would let a unit that has failed finish its pause first.
-func (j *job) begin(ctx context.Context, control *setup.Control, w *host.Workload) error {
+func (j *job) begin(ctx context.Context, ctl *control.Control, w *host.Workload) error {
 	if w.Kind == host.Unit {
-		st, err := control.Services.State(ctx, w.Unit)
+		st, err := ctl.Services.State(ctx, w.Unit)
 		if err == nil && st.Sub == "auto-restart" {
-			return control.Services.Do(ctx, setup.VerbRestart, w.Unit)
+			return ctl.Services.Do(ctx, control.VerbRestart, w.Unit)
 		}
 	}
-	err := control.WakeKubelet(ctx, j.Call.Note, w)
+	err := ctl.WakeKubelet(ctx, j.Call.Note, w)
 	if err != nil {
 		return err
 	}
-	return control.Begin(ctx, w)
+	return ctl.Begin(ctx, w)
 }
 
 // isServing reports whether an etcd of this machine has a quorum, or has judged a login, which takes one.
@@ -138,17 +138,17 @@ func isServing(ctx context.Context, s *command.Session, e *host.Workload) bool {
 
 // giveData changes the owner of this machine's data.
 func (j *job) giveData() error {
-	_, control, e, err := j.ownEtcd()
+	_, ctl, e, err := j.ownEtcd()
 	if err != nil {
 		return err
 	}
 	j.Call.Note("changing the owner of the data of %s", e.Label())
-	return setup.GiveData(control.Machine, e)
+	return control.GiveData(ctl.Machine, e)
 }
 
 // startKubelet starts what a static pod needs, if that is stopped.
-func (j *job) startKubelet(ctx context.Context, control *setup.Control, e *host.Workload) error {
-	m := control.Machine
+func (j *job) startKubelet(ctx context.Context, ctl *control.Control, e *host.Workload) error {
+	m := ctl.Machine
 	if e.Kind != host.StaticPod {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (j *job) startKubelet(ctx context.Context, control *setup.Control, e *host.
 			continue
 		}
 		j.Call.Note("starting %s", unit)
-		err := control.Services.Do(ctx, setup.VerbStart, unit)
+		err := ctl.Services.Do(ctx, control.VerbStart, unit)
 		if err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (j *job) stop(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if j.Action != incident.Rejoin {
+	if j.Action != recovery.Rejoin {
 		restorecmd.KeepEtcdProgram(ctx, s)
 	}
 	j.Call.Note("stopping %s", e.Label())

@@ -11,11 +11,11 @@ import (
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/control"
 )
 
 // willing is a systemd that accepts what a release asks for.
-type willing struct{ setup.Services }
+type willing struct{ control.Services }
 
 func (willing) Unmask(context.Context, string) error { return nil }
 func (willing) Reload(context.Context) error         { return nil }
@@ -33,7 +33,7 @@ func TestUnmaskingIsSaid(t *testing.T) {
 		var said strings.Builder
 		j := &job{Machine: &Machine{Call: &command.Call{Env: command.Env{Stderr: &said}}}}
 		m := host.Detect(root)
-		err := j.release(t.Context(), &setup.Control{Machine: m, Services: willing{}}, forge.Must(m.Etcd("")))
+		err := j.release(t.Context(), &control.Control{Machine: m, Services: willing{}}, forge.Must(m.Etcd("")))
 		if err != nil || strings.Contains(said.String(), "unmasking etcd.service") != isMasked {
 			t.Errorf("masked: %v; got %v after %q", isMasked, err, said.String())
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/restorecmd"
@@ -40,33 +40,33 @@ func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened fun
 
 func (j *job) do(ctx context.Context) error {
 	switch j.Action {
-	case incident.Start:
+	case recovery.Start:
 		return j.start(ctx)
-	case incident.GiveData:
+	case recovery.GiveData:
 		return j.giveData()
-	case incident.Stop:
+	case recovery.Stop:
 		return j.stop(ctx)
-	case incident.ApplyCard:
+	case recovery.ApplyCard:
 		return j.applyCard(ctx)
-	case incident.Renew:
+	case recovery.Renew:
 		return j.renew(ctx)
-	case incident.RestoreKit, incident.Rejoin, incident.StartAdded, incident.Resume, incident.Continue:
+	case recovery.RestoreKit, recovery.Rejoin, recovery.StartAdded, recovery.Resume, recovery.Continue:
 		return j.comeBack(ctx)
-	case incident.Survive, incident.Restore, incident.Rewind:
+	case recovery.Survive, recovery.Restore, recovery.Rewind:
 		return j.restore(ctx)
-	case incident.Readdress:
+	case recovery.Readdress:
 		return j.readdress(ctx)
-	case incident.MoveLeader:
+	case recovery.MoveLeader:
 		return j.onCluster(ctx, "member", "move-leader", j.Member.ID)
-	case incident.Remove:
+	case recovery.Remove:
 		return j.onCluster(ctx, "member", "remove", j.Member.ID)
-	case incident.FreeSpace:
+	case recovery.FreeSpace:
 		return j.onCluster(ctx, "nospace")
-	case incident.Disarm:
+	case recovery.Disarm:
 		return j.onCluster(ctx, "alarm", "disarm")
-	case incident.Adopt:
+	case recovery.Adopt:
 		return j.onCluster(ctx, "backup", "create", "--adopt")
-	case incident.Accept:
+	case recovery.Accept:
 		return j.accept()
 	default:
 		return fmt.Errorf("this release has no step %q", j.Action)
@@ -139,11 +139,11 @@ func (j *job) renew(ctx context.Context) error {
 func (j *job) comeBack(ctx context.Context) error {
 	by := byOther
 	before, _ := marksOf(j.Call).read(changedMark)
-	resumesRejoin := j.Action == incident.Resume && before == byRejoin
+	resumesRejoin := j.Action == recovery.Resume && before == byRejoin
 	switch {
-	case j.Action == incident.Rejoin, j.Action == incident.StartAdded, resumesRejoin:
+	case j.Action == recovery.Rejoin, j.Action == recovery.StartAdded, resumesRejoin:
 		by = byRejoin
-	case j.Action == incident.Continue && j.Plan != "":
+	case j.Action == recovery.Continue && j.Plan != "":
 		by = j.Plan
 	}
 	err := errors.Join(j.noteEmpty(), marksOf(j.Call).noteChange(by))
@@ -157,18 +157,18 @@ func (j *job) comeBack(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case j.Action == incident.RestoreKit:
+	case j.Action == recovery.RestoreKit:
 		return j.steward(ctx, slices.Concat([]string{"restore", "kit"}, j.KitFlags))
-	case j.Action == incident.Rejoin:
+	case j.Action == recovery.Rejoin:
 		return j.rejoin(ctx)
-	case j.Action == incident.StartAdded:
+	case j.Action == recovery.StartAdded:
 		return j.startAdded(ctx)
-	case j.Action == incident.Continue:
+	case j.Action == recovery.Continue:
 		words := slices.Concat([]string{"restore", "run"}, flag("--without", j.Gone...), j.KitFlags)
 		return j.steward(ctx, words, code...)
 	case strings.HasPrefix(j.Plan, "-"):
 		return fmt.Errorf("%q is no plan", j.Plan)
-	case j.Member != incident.Member{}:
+	case j.Member != recovery.Member{}:
 		return j.steward(ctx, []string{"member", "join", j.Plan}, code...)
 	}
 	return j.steward(ctx, []string{"plan", "run", j.Plan})
@@ -204,10 +204,10 @@ func (j *job) rejoin(ctx context.Context) error {
 
 func (j *job) restore(ctx context.Context) error {
 	words := []string{"restore", "plan"}
-	if j.Action == incident.Survive {
+	if j.Action == recovery.Survive {
 		words = slices.Concat([]string{"restore", "survivor", "--plan"}, flag("--force", j.Reason), flag("--use", j.Use))
 	}
-	if j.Action == incident.Rewind {
+	if j.Action == recovery.Rewind {
 		words = append(words, j.PointFlags...)
 	}
 	if j.Wide {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
@@ -39,9 +39,9 @@ func (m *member) readDisk(ctx context.Context) error {
 	d := examiner.Directory(ctx, examiner.Request{Dir: e.dir, WALDir: e.walDir}).Disk
 	m.disk, m.memory = d, e.readMemory(d)
 	switch d.State { //nolint:exhaustive // the others are verdicts
-	case incident.InUse:
+	case recovery.InUse:
 		return fail.Refused(fmt.Errorf("an etcd runs on %s", e.dir), "stop it first")
-	case incident.NotChecked:
+	case recovery.NotChecked:
 		return cmp.Or(context.Cause(ctx), errors.New(d.Unchecked))
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/wait"
 )
 
@@ -52,13 +52,13 @@ func (m *member) takeFirstBackup(ctx context.Context) error {
 	m.isKept = slices.Contains(e.environ, adoptMark)
 	for pause := shortPause; wait.Sleep(ctx, pause) == nil && os.Getppid() == parent; {
 		own := e.ask(ctx, e.peerURLs[0])
-		if own.State != incident.Serving {
+		if own.State != recovery.Serving {
 			continue
 		}
 		err := m.ensureBackup(ctx, own.Cluster)
 		if err == nil {
 			m.Note("steward: the store has a backup of the new cluster, which keeps old volumes from starting")
-			m.memory = e.readMemory(incident.Disk{})
+			m.memory = e.readMemory(recovery.Disk{})
 			stored := m.memory
 			stored.Restored.IsStored = true
 			return m.remember(stored)
@@ -79,7 +79,7 @@ func (m *member) explainLogin(failure error) error {
 	if err != nil || access.Username == "" {
 		return failure
 	}
-	return fmt.Errorf("%w. If etcd refuses the password: %s", failure, incident.PasswordAdvice)
+	return fmt.Errorf("%w. If etcd refuses the password: %s", failure, recovery.PasswordAdvice)
 }
 
 // ensureBackup returns nil once the store has a backup of the cluster that other members will believe.

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	restorepoint "etcd-steward/backup/point"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/plaintext"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
 )
@@ -43,11 +43,11 @@ const (
 )
 
 // restore builds a restore point. That can take minutes, so only a later look puts it in place.
-func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice, asked *request) error {
+func (m *member) restore(ctx context.Context, p recovery.Pod, c recovery.Choice, asked *request) error {
 	requested := cmp.Or(asked, new(request)).point
 	point := requested.Flags
 	switch {
-	case c.Action == incident.Clone:
+	case c.Action == recovery.Clone:
 		point = []string{"--store=" + m.origin, "--clone"}
 	case c.Timeline != "" && requested.Text == "":
 		point = append([]string{"--timeline=" + c.Timeline}, point...)
@@ -75,13 +75,13 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 	if _, isOlder := errors.AsType[*restorepoint.OlderUsersError](err); isOlder {
 		next = adviseOlderUsers(m.etcd.name, c.Action)
 	}
-	if _, isOpen := errors.AsType[*restorepoint.RevokedError](err); isOpen && c.Action != incident.Clone {
+	if _, isOpen := errors.AsType[*restorepoint.RevokedError](err); isOpen && c.Action != recovery.Clone {
 		next = hint.F("to choose: %s", shell().Recover(m.etcd.name))
 	}
-	if choice, isChoice := errors.AsType[*command.ChoiceError](err); isChoice && c.Action != incident.Clone {
+	if choice, isChoice := errors.AsType[*command.ChoiceError](err); isChoice && c.Action != recovery.Clone {
 		next = adviseAnswers(m.etcd.name, choice, requested.Flags)
 	}
-	if c.Action == incident.Restore {
+	if c.Action == recovery.Restore {
 		next = hint.Join("; ", next, hint.F("for an earlier point: %s", shell().Recover(m.etcd.name, "--to-time", "TIME")))
 	}
 	m.restoreFailure = pendingError{fmt.Sprintf("The restore has failed: %v. Next: %s", err, next)}
@@ -97,9 +97,9 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice,
 }
 
 // adviseOlderUsers says how a person accepts them. No request leads to a clone.
-func adviseOlderUsers(name string, a incident.Action) hint.Text {
+func adviseOlderUsers(name string, a recovery.Action) hint.Text {
 	const forGood = "set restore.accept_older_users: true in the configuration"
-	if a == incident.Clone {
+	if a == recovery.Clone {
 		return hint.Plain("to accept that, " + forGood)
 	}
 	once := shell().Recover(name, command.AcceptUsersFlag)
@@ -182,12 +182,12 @@ func (m *member) steward(ctx context.Context, answer io.Writer, words []string) 
 }
 
 // survive does what a person has asked for once. If that fails, the member goes on as it would have.
-func (m *member) survive(ctx context.Context, c incident.Choice, asked *request) error {
+func (m *member) survive(ctx context.Context, c recovery.Choice, asked *request) error {
 	file := filepath.Join(m.etcd.own(), "survivor.db")
 	_ = os.Remove(file) // of an attempt that was killed; the data that it was made of is still there
 	owned := plaintext.OwnPath(file)
 	defer func() { _ = owned.Release() }()
-	instead := incident.Wishes{Gone: asked.Gone, Wiped: asked.Wiped, Use: incident.UseSurvivor}
+	instead := recovery.Wishes{Gone: asked.Gone, Wiped: asked.Wiped, Use: recovery.UseSurvivor}
 	choose := hint.F("to keep this disk's data: %s", shell().Recover(m.etcd.name, instead.Flags()...))
 	point, err := m.rescue(ctx, c, file, choose)
 	if err == nil {
@@ -218,7 +218,7 @@ func (m *member) install(asked *request) error {
 }
 
 // rescue makes a snapshot file of the disk, and returns the flags that restore the history which wins.
-func (m *member) rescue(ctx context.Context, c incident.Choice, file string, choose hint.Text,
+func (m *member) rescue(ctx context.Context, c recovery.Choice, file string, choose hint.Text,
 ) ([]string, error) {
 	e := m.etcd
 	words := []string{"restore", "survivor", "-o", "json", "--from=" + e.dir, "--to=" + file}
@@ -252,15 +252,15 @@ func (m *member) rescue(ctx context.Context, c incident.Choice, file string, cho
 // winner returns the history to restore. h is nil if the store has no backup. The person has agreed to the
 // one that goes further, and cannot be asked again, so a disk that is not behind needs no proof.
 func winner(h *survivor.History, use string) (survivor.Side, error) {
-	if h == nil || use == incident.UseSurvivor {
+	if h == nil || use == recovery.UseSurvivor {
 		return survivor.Survivor, nil
 	}
 	switch examiner.Standing(h) {
-	case memberdata.Includes, memberdata.NotBehind:
+	case probe.DiskIncludes, probe.DiskNotBehind:
 		return survivor.Survivor, nil
-	case memberdata.Included:
+	case probe.DiskIncluded:
 		return survivor.Store, nil
-	case memberdata.Behind, memberdata.Undecided:
+	case probe.DiskBehind, probe.DiskUndecided:
 	}
 	if h.Stored == 0 {
 		return "", fmt.Errorf("the store cannot be read, and may go further than this disk: %s", h.Reason)

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/restore/survivor"
 )
@@ -31,7 +31,7 @@ func TestFailedRestoreRests(t *testing.T) {
 		}
 		m := &member{Call: call, options: &options{run: run}, etcd: &etcd{dir: t.TempDir()}}
 		for end := time.Now().Add(10 * time.Minute); time.Now().Before(end); time.Sleep(time.Second) {
-			err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, nil)
+			err := m.restore(t.Context(), recovery.Pod{}, recovery.Choice{}, nil)
 			if _, isPending := errors.AsType[pendingError](err); !isPending {
 				t.Fatalf("got %v, want a reason to wait", err)
 			}
@@ -47,7 +47,7 @@ func TestFailedRestoreKeepsNewRequest(t *testing.T) {
 	e := &etcd{dir: t.TempDir()}
 	run := func(context.Context, command.Env, []string) (err error) {
 		if e.readRequest() == nil {
-			err = e.writeRequest(request{At: time.Now().UTC(), Action: incident.Restore})
+			err = e.writeRequest(request{At: time.Now().UTC(), Action: recovery.Restore})
 		}
 		return cmp.Or(err, errors.New("the users are older"))
 	}
@@ -57,7 +57,7 @@ func TestFailedRestoreKeepsNewRequest(t *testing.T) {
 	}
 	for _, isKept := range []bool{true, false} { // the second attempt is the one that was asked for
 		m := &member{Call: call, options: &options{run: run}, etcd: e}
-		err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, e.readRequest())
+		err := m.restore(t.Context(), recovery.Pod{}, recovery.Choice{}, e.readRequest())
 		if (e.readRequest() != nil) != isKept {
 			t.Fatalf("keeping the request should be %v: %v", isKept, err)
 		}
@@ -83,7 +83,7 @@ func TestOnlyEarlierPointsWait(t *testing.T) {
 		},
 	} {
 		m := &member{Call: call, options: &options{run: run}, etcd: &etcd{dir: t.TempDir()}}
-		err := m.restore(t.Context(), incident.Pod{}, incident.Choice{}, asked)
+		err := m.restore(t.Context(), recovery.Pod{}, recovery.Choice{}, asked)
 		if !regexp.MustCompile(want).MatchString(err.Error()) {
 			t.Errorf("got %v, want %s", err, want)
 		}

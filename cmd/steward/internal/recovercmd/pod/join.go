@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -31,9 +31,9 @@ const (
 
 // join makes this member a learner of the side with a quorum. Its old ID is never used again, even if it
 // seems not to have started: that member may have promised entries that this disk lacks.
-func (m *member) join(ctx context.Context, s *sight, c incident.Choice) (bootstrap, error) {
+func (m *member) join(ctx context.Context, s *sight, c recovery.Choice) (bootstrap, error) {
 	m.cause = cmp.Or(m.cause, c.Found) // a second attempt finds the data set aside
-	m.testify(incident.Joining)
+	m.testify(recovery.Joining)
 	defer func() { m.testify(m.peerState()) }()
 	conn, err := dialVoter(ctx, s, c.Endpoints)
 	if err != nil {
@@ -43,7 +43,7 @@ func (m *member) join(ctx context.Context, s *sight, c incident.Choice) (bootstr
 	cluster := pb.NewClusterClient(conn)
 	var joins []string
 	for _, peer := range s.Peers {
-		if peer.State == incident.Serving && !peer.IsStranger() {
+		if peer.State == recovery.Serving && !peer.IsStranger() {
 			joins = append(joins, peer.URL)
 		}
 	}
@@ -52,12 +52,12 @@ func (m *member) join(ctx context.Context, s *sight, c incident.Choice) (bootstr
 		err = m.leave(ctx, cluster)
 	}
 	if err == nil {
-		err = errors.Join(m.etcd.setAside(m.disk.State != incident.NoData), m.etcd.dropRequest())
+		err = errors.Join(m.etcd.setAside(m.disk.State != recovery.NoData), m.etcd.dropRequest())
 	}
 	if err != nil {
 		return bootstrap{}, err
 	}
-	m.disk = incident.Disk{State: incident.NoData, Dir: m.disk.Dir}
+	m.disk = recovery.Disk{State: recovery.NoData, Dir: m.disk.Dir}
 	m.awaitVersion(ctx, s)
 	added, err := cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: m.etcd.peerURLs, IsLearner: true})
 	switch {
@@ -75,7 +75,7 @@ func (m *member) join(ctx context.Context, s *sight, c incident.Choice) (bootstr
 	id := added.GetMember().GetID()
 	m.awaitListed(ctx, s, id)
 	m.Note("steward: %s It joins cluster %s as the learner %s.", m.cause,
-		incident.ID(added.GetHeader().GetClusterId()), incident.ID(id))
+		recovery.ID(added.GetHeader().GetClusterId()), recovery.ID(id))
 	return bootstrap{cluster: initialCluster(added.GetMembers(), id, m.etcd.name), state: "existing"}, nil
 }
 
@@ -90,7 +90,7 @@ func initialCluster(members []*pb.Member, own uint64, ownName string) string {
 		case listed.GetID() == own:
 			name = ownName
 		case slices.Contains(taken, name), strings.ContainsAny(name, ",=&;+%"):
-			name = "member-" + incident.ID(listed.GetID()) // etcd matches the others by their URLs
+			name = "member-" + recovery.ID(listed.GetID()) // etcd matches the others by their URLs
 		}
 		taken = append(taken, name)
 		for _, url := range listed.GetPeerURLs() {
@@ -142,7 +142,7 @@ func (m *member) leave(ctx context.Context, cluster pb.ClusterClient) error {
 			continue
 		}
 		// The survey may have read the list of a member that lagged.
-		isCurrent := m.disk.State == incident.Sound && incident.ID(listed.GetID()) == m.disk.Member
+		isCurrent := m.disk.State == recovery.Sound && recovery.ID(listed.GetID()) == m.disk.Member
 		if isCurrent && m.etcd.readRequest() == nil {
 			return errors.New("the cluster lists this member after all")
 		}
@@ -182,7 +182,7 @@ func (m *member) awaitPeers(ctx context.Context, s *sight, isReady func(context.
 	for _, peer := range s.Peers {
 		// If it is not, etcd ends, and the next start joins again.
 		_, _ = wait.Until(ctx, settlePoll, settleLimit, func() (bool, error) {
-			return peer.State != incident.Serving || isReady(ctx, peer.URL), nil
+			return peer.State != recovery.Serving || isReady(ctx, peer.URL), nil
 		})
 	}
 }

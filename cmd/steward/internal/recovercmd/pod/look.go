@@ -10,14 +10,13 @@ import (
 	"time"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/space"
 )
 
 // askLimit is how long another member may take to answer.
@@ -25,7 +24,7 @@ const askLimit = 3 * time.Second
 
 // A sight is the result of one look.
 type sight struct {
-	incident.Pod
+	recovery.Pod
 	// known are the peer URLs that were found without the store.
 	known   []string
 	answers []answer
@@ -106,22 +105,22 @@ func refusalIn(v *probe.View) error {
 // look asks no more than the choice needs, unless it is to be whole.
 func (m *member) look(ctx context.Context, whole bool) *sight {
 	e := m.etcd
-	s := &sight{Pod: incident.Pod{
-		Master: incident.Master{
+	s := &sight{Pod: recovery.Pod{
+		Master: recovery.Master{
 			Host: e.name, Disk: m.disk, Configured: e.configured, PlanStatus: fact.Found(false),
-			Self: incident.Member{Name: e.name, PeerURL: slices.Min(e.peerURLs), ID: m.disk.Member},
+			Self: recovery.Member{Name: e.name, PeerURL: slices.Min(e.peerURLs), ID: m.disk.Member},
 		},
 		PeerURLs: e.peerURLs, SetAside: e.hasSetAside(), Memory: m.memory.Memory,
 		MaxLearners: e.maxLearners(), MayFound: m.mayFound, MayRestore: m.mayRestore,
 		Origin: m.origin, Shell: shell(), HasServed: m.hasServed(),
 	}}
-	isSound := m.disk.State == incident.Sound && !whole
+	isSound := m.disk.State == recovery.Sound && !whole
 	if isSound {
 		m.hear(s, e.askAll(ctx, m.glanceAt(ctx), nil))
 	}
 	if isSound && !slices.ContainsFunc(s.answers, m.contradicts) && m.memory.Seen+m.memory.Stored == "" {
 		// Only peers that all answer show that the cluster goes on. Silence may hide a successor.
-		isAbsent := func(p incident.Peer) bool { return p.State != incident.Serving }
+		isAbsent := func(p recovery.Peer) bool { return p.State != recovery.Serving }
 		if len(s.Peers) == 0 || slices.ContainsFunc(s.Peers, isAbsent) {
 			m.readClusters(ctx, s)
 		}
@@ -129,17 +128,17 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 	}
 	served, err := m.askEndpoints(ctx)
 	// Where a member has data, an etcd without a quorum at the endpoints is itself, or one of its peers.
-	if err != nil && (m.disk.State == incident.NoData || !errors.Is(err, probe.ErrLoginQuorum)) {
+	if err != nil && (m.disk.State == recovery.NoData || !errors.Is(err, probe.ErrLoginQuorum)) {
 		s.EndpointProblem = err.Error()
 	}
 	s.known = slices.Concat(m.named(), served)
-	if m.disk.State == incident.InUse { // its member list stands for its disk
+	if m.disk.State == recovery.InUse { // its member list stands for its disk
 		s.own = e.ask(ctx, e.peerURLs[0])
 		s.known = append(s.known, s.own.names...)
 	}
 	m.hear(s, e.askAll(ctx, s.known, nil))
 	m.survey(ctx, s)
-	hasQuorum := slices.ContainsFunc(s.Sides, func(side incident.Side) bool { return side.Quorum })
+	hasQuorum := slices.ContainsFunc(s.Sides, func(side recovery.Side) bool { return side.Quorum })
 	if whole || (!isSound && !hasQuorum) {
 		m.askStore(ctx, s)
 	} else {
@@ -147,7 +146,7 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 	}
 	at, err := disk.NearestDir(e.dir)
 	if err == nil {
-		s.Free, _ = space.Free(at) // then there is no room
+		s.Free, _ = disk.FreeSpace(at) // then there is no room
 	}
 	return s
 }
@@ -155,7 +154,7 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 // lookTwice is for a command that looks only once, and must not be told to ask again.
 func (m *member) lookTwice(ctx context.Context, whole bool) *sight {
 	s := m.look(ctx, whole)
-	if m.disk.State == incident.NoData {
+	if m.disk.State == recovery.NoData {
 		s = m.look(ctx, whole)
 	}
 	return s
@@ -163,11 +162,11 @@ func (m *member) lookTwice(ctx context.Context, whole bool) *sight {
 
 // hear names the silent members as a running etcd, the disk, the settings or the store do.
 func (m *member) hear(s *sight, answers []answer) {
-	s.answers, s.Peers = answers, []incident.Peer{}
-	var lists []incident.Member
+	s.answers, s.Peers = answers, []recovery.Peer{}
+	var lists []recovery.Member
 	for _, a := range append(slices.Clip(answers), s.own) {
 		for _, listed := range a.members {
-			lists = append(lists, incident.Member{Name: listed.Name, PeerURL: cmp.Or(listed.PeerURLs...)})
+			lists = append(lists, recovery.Member{Name: listed.Name, PeerURL: cmp.Or(listed.PeerURLs...)})
 		}
 	}
 	lists = slices.Concat(lists, m.disk.Voters, m.etcd.configured, s.Store.Members)
@@ -183,9 +182,9 @@ func (m *member) hear(s *sight, answers []answer) {
 
 // contradicts reports whether an etcd is of another cluster than this disk, or does not list its member.
 func (m *member) contradicts(a answer) bool {
-	isSelf := func(listed probe.Member) bool { return incident.ID(listed.ID) == m.disk.Member }
+	isSelf := func(listed probe.Member) bool { return recovery.ID(listed.ID) == m.disk.Member }
 	agrees := a.Cluster == m.disk.Cluster && slices.ContainsFunc(a.members, isSelf)
-	return a.State == incident.Serving && !agrees
+	return a.State == recovery.Serving && !agrees
 }
 
 // askStore adds the store, and then asks all members again, with those that it lists.

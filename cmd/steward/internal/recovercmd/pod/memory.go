@@ -9,14 +9,14 @@ import (
 	"reflect"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/input"
 )
 
 // A memory is what a member knows beyond etcd's data, and must still know after a restart.
 type memory struct {
-	incident.Memory
+	recovery.Memory
 	// Joins are the peer URLs of the cluster that it has left in order to join again. Its entry is gone then,
 	// so the store's list would no longer lead it there.
 	Joins    []string    `json:"joins,omitempty"`
@@ -35,13 +35,13 @@ type restoration struct {
 func (e *etcd) memoryFile() string { return filepath.Join(e.own(), "memory.json") }
 
 // readMemory takes a file that cannot be read for the note of a successor, since it may be one.
-func (e *etcd) readMemory(d incident.Disk) (m memory) {
+func (e *etcd) readMemory(d recovery.Disk) (m memory) {
 	text, err := input.ReadFile(e.memoryFile(), maxAnswer)
 	if err == nil {
 		err = json.Unmarshal(text, &m)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.Memory = incident.Memory{Cluster: d.Cluster, Seen: "(" + e.memoryFile() + " cannot be read)"}
+		m.Memory = recovery.Memory{Cluster: d.Cluster, Seen: "(" + e.memoryFile() + " cannot be read)"}
 	}
 	return m
 }
@@ -50,7 +50,7 @@ func (e *etcd) readMemory(d incident.Disk) (m memory) {
 func (m *member) remember(next memory) error {
 	for _, x := range []*memory{&next, &m.memory} {
 		if x.Seen == "" && x.Stored == "" && len(x.Overruled) == 0 {
-			x.Memory = incident.Memory{}
+			x.Memory = recovery.Memory{}
 		}
 	}
 	if reflect.DeepEqual(next, m.memory) {

@@ -19,9 +19,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/probe"
 )
 
@@ -37,7 +37,7 @@ const (
 // A testimony is what a waiting member says about itself.
 type testimony struct {
 	PeerURLs []string           `json:"peer_urls"`
-	State    incident.PeerState `json:"state"`
+	State    recovery.PeerState `json:"state"`
 	Token    string             `json:"token"`
 	Knows    []string           `json:"knows"`
 	// These travel as headers, where the pods of 0.7.0 expect them.
@@ -63,7 +63,7 @@ func (m *member) holdPort() error {
 	m.port = new(peerPort)
 	m.port.server = &http.Server{Handler: m.port, ReadHeaderTimeout: askLimit}
 	m.testify(m.peerState())
-	for _, raw := range etcdconf.Split(m.etcd.value("listen-peer-urls")) {
+	for _, raw := range conf.SplitList(m.etcd.value("listen-peer-urls")) {
 		l, err := m.etcd.listen(raw)
 		if err != nil {
 			return fmt.Errorf("listen at %s: %w", raw, err)
@@ -98,15 +98,15 @@ func (m *member) closePort() {
 	}
 }
 
-func (m *member) peerState() incident.PeerState {
-	if m.disk.State == incident.NoData && !m.etcd.hasSetAside() {
-		return incident.Empty
+func (m *member) peerState() recovery.PeerState {
+	if m.disk.State == recovery.NoData && !m.etcd.hasSetAside() {
+		return recovery.Empty
 	}
-	return incident.HasData
+	return recovery.HasData
 }
 
 // testify takes back all earlier answers, since it changes the token.
-func (m *member) testify(state incident.PeerState) {
+func (m *member) testify(state recovery.PeerState) {
 	if m.port != nil {
 		m.port.says.Store(&testimony{
 			PeerURLs: m.etcd.peerURLs, State: state, Token: rand.Text(), Knows: m.named(),
@@ -116,7 +116,7 @@ func (m *member) testify(state incident.PeerState) {
 }
 
 // announce is testify, unless the state is that of the last answer.
-func (m *member) announce(state incident.PeerState) {
+func (m *member) announce(state recovery.PeerState) {
 	if m.port != nil && m.port.says.Load().State != state {
 		m.testify(state)
 	}
@@ -136,7 +136,7 @@ func (p *peerPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // An answer is what was found at a peer URL.
 type answer struct {
-	incident.Peer
+	recovery.Peer
 	// members are those of a running etcd. names are all peer URLs that the answer has.
 	members []probe.Member
 	names   []string
@@ -180,7 +180,7 @@ func (e *etcd) askAll(ctx context.Context, urls []string, heard []answer) (all [
 }
 
 func (e *etcd) ask(ctx context.Context, peerURL string) answer {
-	a := answer{Peer: incident.Peer{URL: peerURL, State: incident.Silent}}
+	a := answer{Peer: recovery.Peer{URL: peerURL, State: recovery.Silent}}
 	ctx, cancel := e.within(ctx, askLimit)
 	defer cancel()
 	conf, err := e.peerClientTLS()
@@ -190,7 +190,7 @@ func (e *etcd) ask(ctx context.Context, peerURL string) answer {
 	}
 	cluster, members, err := probe.ClusterAtPeer(ctx, peerURL, conf, askLimit+resolveLimit)
 	if err == nil {
-		a.State, a.Cluster, a.members = incident.Serving, incident.ID(cluster), members
+		a.State, a.Cluster, a.members = recovery.Serving, recovery.ID(cluster), members
 		for _, m := range members {
 			a.names = append(a.names, m.PeerURLs...)
 			if address.In(m.PeerURLs, peerURL) {
@@ -217,8 +217,8 @@ func (e *etcd) ask(ctx context.Context, peerURL string) answer {
 		a.Why = "another member answers there"
 		return a
 	}
-	a.Name, a.Cluster, a.State, a.Token, a.names = t.name, t.cluster, incident.HasData, t.Token, t.Knows
-	known := []incident.PeerState{incident.Empty, incident.Joining, incident.Restoring, incident.Kept}
+	a.Name, a.Cluster, a.State, a.Token, a.names = t.name, t.cluster, recovery.HasData, t.Token, t.Knows
+	known := []recovery.PeerState{recovery.Empty, recovery.Joining, recovery.Restoring, recovery.Kept}
 	if slices.Contains(known, t.State) {
 		a.State = t.State
 	}

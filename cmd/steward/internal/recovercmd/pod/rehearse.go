@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -16,24 +16,24 @@ import (
 // show says what a start would do now. Beside a running etcd, it says what one on an empty volume would do.
 func (m *member) show(ctx context.Context) error {
 	err := m.readDisk(ctx)
-	isRunning := m.disk.State == incident.InUse
+	isRunning := m.disk.State == recovery.InUse
 	if err != nil && !isRunning {
 		return err
 	}
-	if m.disk.State != incident.Sound {
+	if m.disk.State != recovery.Sound {
 		err = m.etcd.checkFlags(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	lead, refused := "", errors.New("etcd would not start yet")
-	var c incident.Choice
+	var c recovery.Choice
 	if isRunning {
 		c = m.rehearseLoss(ctx)
 		lead = "If this member lost its volume now: "
 		refused = fmt.Errorf("an etcd runs on %s, and could not heal", m.etcd.dir)
 	} else {
-		c = incident.AtStart(m.lookTwice(ctx, false).Pod)
+		c = recovery.AtStart(m.lookTwice(ctx, false).Pod)
 	}
 	err = m.Answer(c, func(p *term.Page) {
 		p.Line("%s%s", lead, c.Found)
@@ -41,14 +41,14 @@ func (m *member) show(ctx context.Context) error {
 			p.Line("Would do: %s", c.Does)
 		}
 		switch {
-		case m.etcd.wrapper != "" && c.Action != incident.Start: // a script may change things, so it is not run
+		case m.etcd.wrapper != "" && c.Action != recovery.Start: // a script may change things, so it is not run
 			p.Line("Not checked: whether %s passes steward's settings on to etcd. If not, it cannot heal.", m.etcd.wrapper)
-		case isRunning && c.Action != incident.Refuse:
+		case isRunning && c.Action != recovery.Refuse:
 			p.Line("It could heal.")
 		}
 	})
 	switch {
-	case err != nil || c.Action != incident.Refuse:
+	case err != nil || c.Action != recovery.Refuse:
 		return err
 	case isRunning:
 		return fail.Refused(refused, c.Next)
@@ -57,32 +57,32 @@ func (m *member) show(ctx context.Context) error {
 }
 
 // rehearseLoss returns the choice of this member if its etcd were down, and its volume empty.
-func (m *member) rehearseLoss(ctx context.Context) incident.Choice {
-	m.disk, m.memory = incident.Disk{State: incident.NoData, Dir: m.etcd.dir}, memory{}
+func (m *member) rehearseLoss(ctx context.Context) recovery.Choice {
+	m.disk, m.memory = recovery.Disk{State: recovery.NoData, Dir: m.etcd.dir}, memory{}
 	s := m.look(ctx, true)
-	c := incident.AtStart(s.Without())
+	c := recovery.AtStart(s.Without())
 	session, err := m.session()
-	refusal := incident.Choice{Order: incident.Order{Action: incident.Refuse}}
-	if c.Wait == incident.WaitQuorum {
+	refusal := recovery.Choice{Order: recovery.Order{Action: recovery.Refuse}}
+	if c.Wait == recovery.WaitQuorum {
 		refusal.Found, refusal.Next = "The others would have no quorum.", hint.Plain("run at least three voters")
 		return refusal
 	}
-	if c.Action == incident.Refuse || err != nil {
+	if c.Action == recovery.Refuse || err != nil {
 		return c
 	}
 	cluster, err := session.Cluster()
-	isOwn := func(listed incident.Member) bool { return m.etcd.isOwn(listed.PeerURL) }
+	isOwn := func(listed recovery.Member) bool { return m.etcd.isOwn(listed.PeerURL) }
 	switch {
-	case c.Action == incident.Rejoin && (err != nil || !cluster.Heal.Promote):
+	case c.Action == recovery.Rejoin && (err != nil || !cluster.Heal.Promote):
 		refusal.Found = "It would join, and stay a learner."
 		refusal.Next = hint.Plain("run stewardd with heal: {promote: true}, and give this member the same configuration")
-	case c.Action == incident.Rejoin && !slices.ContainsFunc(s.Store.Members, isOwn):
+	case c.Action == recovery.Rejoin && !slices.ContainsFunc(s.Store.Members, isOwn):
 		refusal.Found = "The store does not list this member, so stewardd does not back this cluster up there."
 		refusal.Next = hint.F("start stewardd; in its pod: {steward health}")
-	case c.Action == incident.Found, c.Action == incident.Clone:
+	case c.Action == recovery.Found, c.Action == recovery.Clone:
 		refusal.Found = "The store has no backup of it."
 		refusal.Next = hint.F("start stewardd; in its pod: {steward health}")
-	case c.Action == incident.Restore && s.unopened != nil:
+	case c.Action == recovery.Restore && s.unopened != nil:
 		refusal.Found = "Its backups could not be opened: " + s.unopened.Error() + "."
 		refusal.Next = hint.Plain("give this member the age identity")
 	default:

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
@@ -17,7 +17,7 @@ import (
 // ends with its etcd, and with every command in it.
 type request struct {
 	At     time.Time       `json:"at"`
-	Action incident.Action `json:"action"`
+	Action recovery.Action `json:"action"`
 	Gone   []string        `json:"gone,omitempty"`
 	Wiped  []string        `json:"wiped,omitempty"`
 	Use    string          `json:"use,omitempty"`
@@ -92,14 +92,14 @@ const (
 
 // choose returns the step that the person has agreed to if it is still the right one, and else the
 // unattended. A request that no longer applies is dropped, so that the person can make another.
-func (m *member) choose(p incident.Pod, r *request) (incident.Choice, error) {
-	unattended := incident.AtStart(p)
+func (m *member) choose(p recovery.Pod, r *request) (recovery.Choice, error) {
+	unattended := recovery.AtStart(p)
 	if r == nil {
 		m.requestApplied = time.Time{}
 		return unattended, nil
 	}
-	c := incident.InPod(p, incident.Wishes{Gone: r.Gone, Wiped: r.Wiped, Use: r.Use, Point: r.point.Text})
-	isOvertaken := c.Wait == incident.WaitRecording && p.Store.AsOf.After(r.At.Add(lastFlush))
+	c := recovery.InPod(p, recovery.Wishes{Gone: r.Gone, Wiped: r.Wiped, Use: r.Use, Point: r.point.Text})
+	isOvertaken := c.Wait == recovery.WaitRecording && p.Store.AsOf.After(r.At.Add(lastFlush))
 	if m.requestApplied.IsZero() || c.Action == r.Action {
 		m.requestApplied = time.Now()
 	}
@@ -107,10 +107,10 @@ func (m *member) choose(p incident.Pod, r *request) (incident.Choice, error) {
 	case isOvertaken:
 		c.Found = "A cluster still stores backups."
 	case c.Action == r.Action && c.Wait != "":
-		return incident.Choice{Order: incident.Order{Action: incident.Refuse}, Found: "Not yet: " + c.Does}, nil
+		return recovery.Choice{Order: recovery.Order{Action: recovery.Refuse}, Found: "Not yet: " + c.Does}, nil
 	case c.Action == r.Action:
 		return c, nil
-	case unattended.Action != incident.Start && time.Since(m.requestApplied) < requestGrace:
+	case unattended.Action != recovery.Start && time.Since(m.requestApplied) < requestGrace:
 		return unattended, nil
 	}
 	m.Note("steward: what steward recover has asked for no longer applies: %s", term.Clean(c.Found))

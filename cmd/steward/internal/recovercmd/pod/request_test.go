@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 )
 
 // Whichever file is lost, a request for an earlier point never becomes one for the newest.
@@ -16,7 +16,7 @@ func TestRequestKeepsItsPoint(t *testing.T) {
 	earlier := requestedPoint{Text: "revision 7", Flags: []string{"--to-revision=7"}}
 	write := func(point requestedPoint) {
 		t.Helper()
-		if err := e.writeRequest(request{At: time.Now(), Action: incident.Start, point: point}); err != nil {
+		if err := e.writeRequest(request{At: time.Now(), Action: recovery.Start, point: point}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -42,7 +42,7 @@ func TestRequestOfPreviousRelease(t *testing.T) {
 	for name, text := range map[string]string{"request.json": plain, "request-point.json": pointed} {
 		err := errors.Join(os.MkdirAll(e.own(), 0o700), os.WriteFile(e.own()+"/"+name, []byte(text), 0o600))
 		got := e.readRequest()
-		if err != nil || got == nil || got.Action != incident.Restore || !slices.Equal(got.Gone, []string{"etcd-1"}) ||
+		if err != nil || got == nil || got.Action != recovery.Restore || !slices.Equal(got.Gone, []string{"etcd-1"}) ||
 			slices.Contains(got.point.Flags, "--to-revision=7") != (text == pointed) {
 			t.Errorf("%s is read as %+v: %v", name, got, err)
 		}

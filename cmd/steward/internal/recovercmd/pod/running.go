@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
@@ -85,28 +85,28 @@ func inspect(c *command.Call, dir string) *Running {
 }
 
 // Look returns what this member knows. It changes nothing.
-func (r *Running) Look(ctx context.Context) (_ incident.Pod, err error) {
+func (r *Running) Look(ctx context.Context) (_ recovery.Pod, err error) {
 	m := r.member
-	m.disk = incident.Disk{State: incident.InUse, Dir: m.etcd.dir}
+	m.disk = recovery.Disk{State: recovery.InUse, Dir: m.etcd.dir}
 	m.memory = m.etcd.readMemory(m.disk)
 	if !r.isEtcd {
 		err = m.readDisk(ctx)
 	}
 	if err != nil {
-		return incident.Pod{}, err
+		return recovery.Pod{}, err
 	}
 	p := m.lookTwice(ctx, true).Pod
 	p.Running = r.isEtcd
 	for _, side := range p.Sides {
-		isOwn := func(listed incident.Member) bool { return m.etcd.isOwn(listed.PeerURL) }
+		isOwn := func(listed recovery.Member) bool { return m.etcd.isOwn(listed.PeerURL) }
 		i := slices.IndexFunc(side.Members, isOwn)
 		if i < 0 || !r.isEtcd {
 			continue
 		}
 		own := side.Members[i]
 		p.Self.ID = own.ID
-		p.Disk = incident.Disk{
-			State: incident.InUse, Dir: m.etcd.dir, Cluster: side.Cluster, Member: own.ID,
+		p.Disk = recovery.Disk{
+			State: recovery.InUse, Dir: m.etcd.dir, Cluster: side.Cluster, Member: own.ID,
 			Voters: side.Voters, Revision: side.Revision, Reach: side.Revision, Index: own.Committed,
 			SurplusStatus: fact.Found(false),
 		}
@@ -119,7 +119,7 @@ func (r *Running) IsBusy() bool { return r.member.etcd.readRequest() != nil }
 
 // RestoredTo returns when this member's data was restored to a point; zero unless that was within the hour.
 func (r *Running) RestoredTo(point string) time.Time {
-	done := r.member.etcd.readMemory(incident.Disk{}).Restored
+	done := r.member.etcd.readMemory(recovery.Disk{}).Restored
 	revision := func(text string) string { // the time that follows it moves as the store learns more
 		before, _, _ := strings.Cut(text, ",")
 		return before
@@ -137,7 +137,7 @@ func (r *Running) Session() (*command.Session, error) { return r.member.session(
 func (r *Running) Name() string { return r.member.etcd.name }
 
 // Request has the next start take a step. It stops an etcd that runs, so that its container starts again.
-func (r *Running) Request(a incident.Action, w incident.Wishes, pointFlags []string) error {
+func (r *Running) Request(a recovery.Action, w recovery.Wishes, pointFlags []string) error {
 	err := r.member.etcd.writeRequest(request{
 		At: time.Now().UTC(), Action: a, Gone: w.Gone, Wiped: w.Wiped, Use: w.Use,
 		point: requestedPoint{Text: w.Point, Flags: pointFlags},

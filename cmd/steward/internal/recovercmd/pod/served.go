@@ -3,8 +3,8 @@ package pod
 import (
 	"path/filepath"
 
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/atomicfile"
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host/disk"
 )
 

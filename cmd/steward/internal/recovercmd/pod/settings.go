@@ -14,13 +14,13 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/conf"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/input"
 )
 
@@ -40,23 +40,23 @@ type etcd struct {
 	// wrapper is the program's name unless it is etcd itself, or vouched for.
 	wrapper  string
 	route    route
-	settings etcdconf.Settings
+	settings conf.Settings
 	// config is the text of its YAML file; nil without one.
 	config []byte
 
 	name        string
 	dir, walDir string // walDir is "" unless it is apart
 	peerURLs    []string
-	configured  []incident.Member
+	configured  []recovery.Member
 }
 
 // readEtcd takes relative paths to be below workDir.
 func readEtcd(args, environ []string, workDir string) (*etcd, error) {
 	e := &etcd{process: process{args: args, environ: environ}}
-	given := etcdconf.Given{Args: etcdconf.FromScript("etcd's command", flagsIn(args)), Env: etcdconf.Settings{}}
+	given := conf.Given{Args: conf.FromScript("etcd's command", flagsIn(args)), Env: conf.Settings{}}
 	for _, pair := range environ {
 		name, value, _ := strings.Cut(pair, "=")
-		given.Env[name] = etcdconf.Setting{Value: value, Source: "the environment"}
+		given.Env[name] = conf.Setting{Value: value, Source: "the environment"}
 	}
 	below := func(path string) string {
 		if path == "" || filepath.IsAbs(path) {
@@ -65,12 +65,12 @@ func readEtcd(args, environ []string, workDir string) (*etcd, error) {
 		return filepath.Join(workDir, path)
 	}
 	var err error
-	e.settings, _, err = given.Settings(func(path string) (_ etcdconf.Settings, err error) {
+	e.settings, _, err = given.Settings(func(path string) (_ conf.Settings, err error) {
 		e.config, err = input.ReadFile(below(path), input.MaxFile)
 		if err != nil {
 			return nil, err
 		}
-		return etcdconf.ReadYAML(e.config, path)
+		return conf.ReadEtcdYAML(e.config, path)
 	})
 	if err != nil {
 		return nil, fail.New(fail.Usage, fmt.Errorf("read etcd's settings: %w", err), "")
@@ -78,10 +78,10 @@ func readEtcd(args, environ []string, workDir string) (*etcd, error) {
 	e.name = e.value("name")
 	e.dir = below(cmp.Or(e.settings["data-dir"].Value, e.name+".etcd"))
 	e.walDir = below(e.settings["wal-dir"].Value)
-	e.peerURLs = etcdconf.Split(e.value("initial-advertise-peer-urls"))
-	for _, pair := range etcdconf.Split(e.settings["initial-cluster"].Value) {
+	e.peerURLs = conf.SplitList(e.value("initial-advertise-peer-urls"))
+	for _, pair := range conf.SplitList(e.settings["initial-cluster"].Value) {
 		name, url, _ := strings.Cut(pair, "=")
-		e.configured = append(e.configured, incident.Member{Name: name, PeerURL: url})
+		e.configured = append(e.configured, recovery.Member{Name: name, PeerURL: url})
 	}
 	return e, fail.New(fail.Usage, e.check(), hint.Plain("see docs/operate/pods.md"))
 }
@@ -107,7 +107,7 @@ func flagsIn(args []string) []string {
 }
 
 func (e *etcd) value(flag string) string {
-	return cmp.Or(e.settings[flag].Value, etcdconf.Default(flag))
+	return cmp.Or(e.settings[flag].Value, conf.FlagDefault(flag))
 }
 
 func (e *etcd) check() error {
@@ -140,7 +140,7 @@ func (e *etcd) checkFlags(ctx context.Context) error {
 	if e.binary != e.program {
 		return nil
 	}
-	line := setup.TryFlags(ctx, e.program, e.args[1:])
+	line := control.TryFlags(ctx, e.program, e.args[1:])
 	if line == "" {
 		return nil
 	}
@@ -193,10 +193,10 @@ func (e *etcd) become(first bootstrap) error {
 func (e *etcd) command(first bootstrap) (args, environ []string, err error) {
 	args, environ = slices.Clone(e.args), slices.Clone(e.environ)
 	set := func(flag, value string) {
-		isIts := func(pair string) bool { return strings.HasPrefix(pair, etcdconf.Variable(flag)+"=") }
+		isIts := func(pair string) bool { return strings.HasPrefix(pair, conf.FlagVariable(flag)+"=") }
 		environ = slices.DeleteFunc(environ, isIts)
 		if e.route == byVariables {
-			environ = append(environ, etcdconf.Variable(flag)+"="+value)
+			environ = append(environ, conf.FlagVariable(flag)+"="+value)
 		} else {
 			args = append(args, "--"+flag+"="+value)
 		}
@@ -206,7 +206,7 @@ func (e *etcd) command(first bootstrap) (args, environ []string, err error) {
 		switch {
 		case value == "" || err != nil:
 		case config != nil:
-			config, err = etcdconf.SetYAML(config, bootstrapFlags[i], value)
+			config, err = conf.SetEtcdYAML(config, bootstrapFlags[i], value)
 		default:
 			set(bootstrapFlags[i], value)
 		}

@@ -1,7 +1,3 @@
-// Package pod has `steward member start`, which stands before etcd's own command in a pod or a container, and
-// what `steward recover` does there. Package incident decides. There is no plan, since a journal and a
-// machine's ID would vanish with the pod: every step leaves the data directory in a state that decides the
-// next.
 package pod
 
 import (
@@ -14,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
@@ -126,11 +122,11 @@ type member struct {
 	*command.Call
 	*options
 	etcd   *etcd
-	disk   incident.Disk
+	disk   recovery.Disk
 	memory memory
 	port   *peerPort // nil until it is held
 	// earlier are the peers of the last look that has read the store.
-	earlier []incident.Peer
+	earlier []recovery.Peer
 	// staged describes the restore point that lies ready, and announced the last that was tried.
 	staged, announced string
 	// restoreFailure is that of the last restore, which is not repeated before retryAt.
@@ -195,7 +191,7 @@ func (m *member) inspect(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case m.disk.State == incident.Sound:
+	case m.disk.State == recovery.Sound:
 		m.checkListedURL()
 		return nil
 	case m.etcd.route != untried:
@@ -237,15 +233,15 @@ func pending(err error) error {
 // step looks once, and does what follows.
 func (m *member) step(ctx context.Context) (bootstrap, error) {
 	asked := m.etcd.readRequest()
-	if m.disk.State != incident.Sound || asked != nil {
+	if m.disk.State != recovery.Sound || asked != nil {
 		err := m.holdPort()
 		if err != nil {
 			return bootstrap{}, err
 		}
 	}
 	// It comes before the look, so that of two members that would found a cluster, one sees the other.
-	if asked != nil && asked.Action == incident.Restore {
-		m.announce(incident.Restoring)
+	if asked != nil && asked.Action == recovery.Restore {
+		m.announce(recovery.Restoring)
 	} else {
 		m.announce(m.peerState())
 	}
@@ -258,7 +254,7 @@ func (m *member) step(ctx context.Context) (bootstrap, error) {
 	if err != nil {
 		m.warn("this member will forget what has become of its cluster", err)
 	}
-	if c.Action != incident.Start && c.Action != incident.Refuse {
+	if c.Action != recovery.Start && c.Action != recovery.Refuse {
 		err = cmp.Or(m.holdPort(), m.checkRoute(ctx, c.Action))
 		if err != nil { // without the request, a sound member starts again
 			return bootstrap{}, errors.Join(err, m.etcd.dropRequest())
@@ -267,25 +263,25 @@ func (m *member) step(ctx context.Context) (bootstrap, error) {
 	return m.take(ctx, s, c, asked)
 }
 
-func (m *member) take(ctx context.Context, s *sight, c incident.Choice, asked *request) (bootstrap, error) {
-	if c.Action == incident.Start || c.Action == incident.Found || c.Action == incident.Survive {
+func (m *member) take(ctx context.Context, s *sight, c recovery.Choice, asked *request) (bootstrap, error) {
+	if c.Action == recovery.Start || c.Action == recovery.Found || c.Action == recovery.Survive {
 		m.Note("steward: %s", term.Clean(strings.TrimSpace(c.Found+" "+c.Does)))
 	}
 	switch c.Action { //nolint:exhaustive // no other is chosen in a pod
-	case incident.Start:
-		if c.Use == incident.UseSurvivor && asked != nil {
+	case recovery.Start:
+		if c.Use == recovery.UseSurvivor && asked != nil {
 			m.isKept = true
 			m.tellKept(ctx)
 		}
 		return bootstrap{}, m.etcd.dropRequest()
-	case incident.Rejoin:
+	case recovery.Rejoin:
 		first, err := m.join(ctx, s, c)
 		return first, pending(err)
-	case incident.Found:
+	case recovery.Found:
 		return m.found()
-	case incident.Restore, incident.Clone:
+	case recovery.Restore, recovery.Clone:
 		return bootstrap{}, m.restore(ctx, s.Pod, c, asked)
-	case incident.Survive:
+	case recovery.Survive:
 		return bootstrap{}, m.survive(ctx, c, asked)
 	}
 	return bootstrap{}, cmp.Or(m.holdPort(), pending(fail.Hint(errors.New(c.Found), c.Next)))
@@ -293,8 +289,8 @@ func (m *member) take(ctx context.Context, s *sight, c incident.Choice, asked *r
 
 // tellKept lets the waiting members of this cluster hear a person's choice, which etcd could not tell them.
 func (m *member) tellKept(ctx context.Context) {
-	m.announce(incident.Kept)
-	isWaiting := func(a answer) bool { return a.State == incident.HasData && a.Cluster == m.disk.Cluster }
+	m.announce(recovery.Kept)
+	isWaiting := func(a answer) bool { return a.State == recovery.HasData && a.Cluster == m.disk.Cluster }
 	// One that misses it names the same command in its own log.
 	_, _ = wait.Until(ctx, shortPause, longPause+storeLimit, func() (bool, error) {
 		return !slices.ContainsFunc(m.etcd.askAll(ctx, m.named(), nil), isWaiting), nil

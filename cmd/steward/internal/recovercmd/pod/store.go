@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/copies"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/internal/backup/lineage"
 )
 
 // A sound cluster must come up without its store, so the first answer has a short limit.
@@ -56,7 +56,7 @@ func (m *member) readClusters(ctx context.Context, s *sight) {
 	if err == nil {
 		reading, cancel := m.etcd.within(ctx, storeLimit)
 		defer cancel()
-		s.Store.Clusters, err = copies.Within(reading, func(ctx context.Context) (lineage.Clusters, error) {
+		s.Store.Clusters, err = copies.Within(reading, func(ctx context.Context) (timeline.Clusters, error) {
 			return examiner.Clusters(ctx, r)
 		})
 	}

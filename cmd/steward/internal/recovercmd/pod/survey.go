@@ -6,10 +6,10 @@ import (
 	"errors"
 	"slices"
 
-	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/incident/surplus"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/probe"
+	"etcd-steward/restore/survivor"
 )
 
 // survey asks the running members at their client ports, where alone they prove a quorum.
@@ -32,7 +32,7 @@ func (m *member) survey(ctx context.Context, s *sight) {
 		s.Unasked = err.Error()
 		return
 	}
-	s.Sides = incident.SidesOf(s.view)
+	s.Sides = recovery.SidesOf(s.view)
 	for _, a := range s.view.Answers {
 		switch {
 		case errors.Is(a.AuthErr, probe.ErrLoginQuorum) && a.Err != nil:
@@ -47,10 +47,10 @@ func (m *member) survey(ctx context.Context, s *sight) {
 	if len(s.Sides) == 0 {
 		s.Unasked = cmp.Or(s.Unasked, s.view.Silence())
 	}
-	isStopped := m.disk.State == incident.Sound || m.disk.State == incident.Damaged
+	isStopped := m.disk.State == recovery.Sound || m.disk.State == recovery.Damaged
 	s.Disk.SurplusStatus = fact.Found(false)
-	if isStopped && incident.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
-		found := surplus.Compare(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
+	if isStopped && recovery.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
+		found := survivor.SurplusOf(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
 		s.Disk.SurplusStatus = found.Status
 		if found.State == fact.Read {
 			s.Disk.Surplus = found.String()
@@ -71,11 +71,11 @@ func lowestMinor(v *probe.View) (lowest int64) {
 
 // lockedSides describes a member that cannot check a password for lack of a quorum, by what its peer port
 // says.
-func lockedSides(answers []answer, endpoint string) []incident.Side {
+func lockedSides(answers []answer, endpoint string) []recovery.Side {
 	for _, a := range answers {
-		side := incident.Side{Cluster: a.Cluster}
+		side := recovery.Side{Cluster: a.Cluster}
 		for _, listed := range a.members {
-			m := incident.Member{Name: listed.Name, ID: incident.ID(listed.ID)}
+			m := recovery.Member{Name: listed.Name, ID: recovery.ID(listed.ID)}
 			m.PeerURL = cmp.Or(listed.PeerURLs...)
 			if !listed.Learner {
 				side.Voters = append(side.Voters, m)
@@ -85,7 +85,7 @@ func lockedSides(answers []answer, endpoint string) []incident.Side {
 			}
 		}
 		if len(side.Members) > 0 {
-			return []incident.Side{side}
+			return []recovery.Side{side}
 		}
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/probe"
 )
 
@@ -47,7 +47,7 @@ func (e *etcd) peerServerTLS() (*tls.Config, error) {
 		return files.ServerConfig()
 	}
 	var hosts []string
-	for _, raw := range etcdconf.Split(e.value("listen-peer-urls")) {
+	for _, raw := range conf.SplitList(e.value("listen-peer-urls")) {
 		u, err := url.Parse(raw)
 		if err != nil {
 			return nil, err

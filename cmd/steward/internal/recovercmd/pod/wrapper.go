@@ -16,10 +16,10 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/internal/wait"
 )
 
@@ -85,8 +85,8 @@ func (e *etcd) tryWrapper(ctx context.Context) error {
 	}
 	e.binary = started.program
 	isAdded := func(arg string) bool { return slices.Contains(trialFlags, arg) }
-	flags := etcdconf.EtcdFlags(etcdconf.FromScript("", started.args[1:]))
-	own := etcdconf.EtcdFlags(etcdconf.FromScript("", slices.DeleteFunc(slices.Clone(started.args[1:]), isAdded)))
+	flags := conf.EtcdFlags(conf.FromScript("", started.args[1:]))
+	own := conf.EtcdFlags(conf.FromScript("", slices.DeleteFunc(slices.Clone(started.args[1:]), isAdded)))
 	file, hasPipe := flags["config-file"].Value, started.variable("config-file") == pipe
 	hasFlags, hasVariables := e.config == nil || file == pipe, hasPipe && file == ""
 	if e.config == nil { // etcd ignores all else beside a file
@@ -114,7 +114,7 @@ func (e *etcd) tryWrapper(ctx context.Context) error {
 
 func (p *process) variable(flag string) string {
 	for _, pair := range p.environ {
-		value, isIts := strings.CutPrefix(pair, etcdconf.Variable(flag)+"=")
+		value, isIts := strings.CutPrefix(pair, conf.FlagVariable(flag)+"=")
 		if isIts {
 			return value
 		}
@@ -124,7 +124,7 @@ func (p *process) variable(flag string) string {
 
 // compare returns an error if a wrapper gives etcd another identity than steward has read.
 func (e *etcd) compare(started *process) error {
-	isPipe := func(pair string) bool { return strings.HasPrefix(pair, etcdconf.Variable("config-file")+"=") }
+	isPipe := func(pair string) bool { return strings.HasPrefix(pair, conf.FlagVariable("config-file")+"=") }
 	environ := slices.DeleteFunc(started.environ, isPipe)
 	actual, err := readEtcd(started.args, environ, started.workDir)
 	if actual == nil { // otherwise the error is about the marks, which are no URLs
@@ -145,7 +145,7 @@ func (e *etcd) compare(started *process) error {
 		if s.seen != s.actual {
 			return fail.New(fail.Usage,
 				fmt.Errorf("%s gives etcd --%s %q, which steward cannot see: it has read %q", e.args[0], s.flag, s.actual, s.seen),
-				hint.F("set %s outside of the script, or put etcd and its flags directly after --", etcdconf.Variable(s.flag)))
+				hint.F("set %s outside of the script, or put etcd and its flags directly after --", conf.FlagVariable(s.flag)))
 		}
 	}
 	return nil
@@ -167,9 +167,9 @@ func (e *etcd) catchEtcd(ctx context.Context) (started *process, pipe string, _ 
 	pipe = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), reader.Fd())
 	cmd := exec.CommandContext(ctx, e.program, slices.Concat(e.args[1:], trialFlags)...) //nolint:gosec // the user's own command
 	trial := "STEWARD_TRIAL=" + rand.Text()
-	cmd.Env = append(slices.Clone(e.environ), trial, etcdconf.Variable("config-file")+"="+pipe)
+	cmd.Env = append(slices.Clone(e.environ), trial, conf.FlagVariable("config-file")+"="+pipe)
 	for _, flag := range bootstrapFlags {
-		cmd.Env = append(cmd.Env, etcdconf.Variable(flag)+"="+variableMark)
+		cmd.Env = append(cmd.Env, conf.FlagVariable(flag)+"="+variableMark)
 	}
 	if e.config != nil {
 		cmd.Args = append(cmd.Args, "--config-file="+pipe)
@@ -219,7 +219,7 @@ func etcdAmong(dirs []string) *process {
 
 // checkRoute returns an error unless steward is sure that what a step prepares reaches etcd: its data, and
 // for a join or a new cluster the settings of a first start. Otherwise etcd would begin a cluster of its own.
-func (m *member) checkRoute(ctx context.Context, a incident.Action) error {
+func (m *member) checkRoute(ctx context.Context, a recovery.Action) error {
 	e := m.etcd
 	if e.route == untried {
 		err := e.tryWrapper(ctx)
@@ -227,7 +227,7 @@ func (m *member) checkRoute(ctx context.Context, a incident.Action) error {
 			return err
 		}
 	}
-	needsSettings := a == incident.Rejoin || a == incident.Found
+	needsSettings := a == recovery.Rejoin || a == recovery.Found
 	if e.route != unseen && (e.route != noRoute || !needsSettings) {
 		return nil
 	}

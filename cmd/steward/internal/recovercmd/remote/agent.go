@@ -9,11 +9,11 @@ import (
 	"io"
 	"sync"
 
-	"etcd-steward/backup/repo/envelope"
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
 	"etcd-steward/restore/datadir"
@@ -21,7 +21,7 @@ import (
 
 // A Worker looks at a machine, and takes steps on it.
 type Worker interface {
-	Look(context.Context, local.Secrets) (incident.Master, error)
+	Look(context.Context, local.Secrets) (recovery.Master, error)
 	Do(context.Context, local.Step, local.Secrets, func(command.OpenPlan)) (local.Outcome, error)
 }
 
@@ -104,7 +104,7 @@ func resultOf(err error) result {
 	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: command.HintFor(err)}
 	r.NeedsLogin = errors.Is(err, datadir.ErrLogin)
 	r.Choice, _ = errors.AsType[*command.ChoiceError](err)
-	near, isNear := errors.AsType[*archived.NearError](err)
+	near, isNear := errors.AsType[*object.NearFilesError](err)
 	if isNear {
 		r.Near = near.Files
 		r.Hint = near.Otherwise.String()

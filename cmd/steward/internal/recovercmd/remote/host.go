@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
@@ -38,7 +38,7 @@ type Host struct {
 func (h *Host) Close() { h.hangUp() }
 
 // Look returns what the machine knows.
-func (h *Host) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
+func (h *Host) Look(ctx context.Context, secrets local.Secrets) (recovery.Master, error) {
 	done, err := h.work(ctx, nil, secrets, func(command.OpenPlan) {})
 	return done.Facts, err
 }

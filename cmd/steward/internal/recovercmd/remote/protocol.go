@@ -17,10 +17,10 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -69,7 +69,7 @@ type reply struct {
 }
 
 type result struct {
-	Facts   incident.Master `json:"facts,omitzero"`
+	Facts   recovery.Master `json:"facts,omitzero"`
 	Outcome local.Outcome   `json:"outcome,omitzero"`
 	// Code is that with which the command would exit. Error and Hint are what it would print.
 	Code  fail.Code `json:"code,omitempty"`
@@ -78,7 +78,7 @@ type result struct {
 	// NeedsLogin reports that the error is [datadir.ErrLogin].
 	NeedsLogin bool `json:"needs_login,omitempty"`
 	// Near are the imported files near a refused restore point. The caller names them in its own command.
-	Near []archived.NearFile `json:"near,omitempty"`
+	Near []object.NearFile `json:"near,omitempty"`
 	// Choice has the answers to a refused restore point, likewise.
 	Choice *command.ChoiceError `json:"choice,omitempty"`
 }
@@ -146,7 +146,7 @@ func errorOf(host string, r *result) error {
 		err = fail.Mark(err, r.Choice)
 	}
 	if len(r.Near) > 0 {
-		err = &archived.NearError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
+		err = &object.NearFilesError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
 	}
 	if r.Hint == "" {
 		return fail.New(code, err, "")

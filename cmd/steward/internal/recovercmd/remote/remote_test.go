@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
@@ -39,9 +39,9 @@ type asking struct {
 	interrupted chan struct{}
 }
 
-func (*asking) Look(context.Context, local.Secrets) (incident.Master, error) {
-	disk := incident.Disk{State: incident.Sound, Index: 1<<63 + 1}
-	return incident.Master{Disk: disk}, nil
+func (*asking) Look(context.Context, local.Secrets) (recovery.Master, error) {
+	disk := recovery.Disk{State: recovery.Sound, Index: 1<<63 + 1}
+	return recovery.Master{Disk: disk}, nil
 }
 
 func (a *asking) Do(ctx context.Context, _ local.Step, s local.Secrets, opened func(command.OpenPlan),

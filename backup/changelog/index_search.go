@@ -1,0 +1,153 @@
+package changelog
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"filippo.io/age"
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+)
+
+const (
+	loadsAtOnce = 4
+	// keptIndexesMax bounds the memory of the indexes whose events one reading keeps.
+	keptIndexesMax = 64 << 20
+)
+
+// A IndexQuestion says what a reader needs of the log. The zero value needs all of it.
+type IndexQuestion struct {
+	// Wants selects keys. It must be safe for concurrent use.
+	Wants func(key []byte) bool
+	// At, if set, asks only for the values at this revision, and for all other events without their values.
+	// Otherwise the reader needs each change of its keys with its time, and no other event.
+	At object.Revision
+}
+
+// indexListings are the indexes that one command knows.
+type indexListings struct {
+	mu sync.Mutex
+	of map[timelineIn][]object.Segment
+}
+
+type timelineIn struct {
+	store    string
+	timeline object.Timeline
+}
+
+type indexListingsKey struct{}
+
+// AllowIndexes returns a context in which questions use indexes. Restores and verifications must not get it.
+func AllowIndexes(ctx context.Context) context.Context {
+	return context.WithValue(ctx, indexListingsKey{}, &indexListings{of: map[timelineIn][]object.Segment{}})
+}
+
+type narrowKey struct{}
+
+// NarrowToKeys returns a context whose histories can lack the changes of keys that the caller does not need.
+func NarrowToKeys(ctx context.Context, needs func(key []byte) bool) context.Context {
+	return context.WithValue(ctx, narrowKey{}, needs)
+}
+
+// list lists each timeline once. After a failure, the timeline has no indexes.
+func (l *indexListings) list(ctx context.Context, r *repo.Repo, t object.Timeline) []object.Segment {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	key := timelineIn{r.Store().String(), t}
+	if _, known := l.of[key]; !known {
+		l.of[key], _ = ListIndexes(ctx, r, t)
+	}
+	return l.of[key]
+}
+
+// A IndexSearch finds the outlines that suffice for one reading of the log.
+type IndexSearch struct {
+	IndexQuestion
+	repo       *repo.Repo
+	identities []age.Identity
+	indexes    []object.Segment
+	overlapped func(object.Segment) bool
+
+	mu   sync.Mutex
+	kept int
+}
+
+// Search prepares a reading of sorted segments of one timeline, which can include folds. It returns nil if
+// no index can help.
+func (q IndexQuestion) Search(ctx context.Context, r *repo.Repo, ids []age.Identity, segs []object.Segment,
+) *IndexSearch {
+	known, isAllowed := ctx.Value(indexListingsKey{}).(*indexListings)
+	if !isAllowed || q.Wants == nil || repo.CountSegments(segs...) < indexMinSegments {
+		return nil
+	}
+	indexes := known.list(ctx, r, segs[0].Timeline)
+	if len(indexes) == 0 {
+		return nil
+	}
+	if needs, isNarrow := ctx.Value(narrowKey{}).(func([]byte) bool); isNarrow && q.At == 0 {
+		inRange := q.Wants
+		q.Wants = func(key []byte) bool { return inRange(key) && needs(key) }
+	}
+	return &IndexSearch{IndexQuestion: q, repo: r, identities: ids, indexes: indexes, overlapped: repo.OverlappedAmong(segs)}
+}
+
+// Outlines returns an item for each of the next segments, which have no folds. It is nil if the segment must
+// be read. An index that cannot be read has no effect.
+func (s *IndexSearch) Outlines(ctx context.Context, segs []object.Segment) []*Outline {
+	all := make([]*Outline, len(segs))
+	var g errgroup.Group
+	g.SetLimit(loadsAtOnce)
+	for _, name := range usableFor(s.repo, s.indexes, segs) {
+		g.Go(func() error {
+			x, err := loadIndex(ctx, s.repo, name, s.identities)
+			if err == nil {
+				s.choose(x, name, segs, all)
+			}
+			return err
+		})
+	}
+	_ = g.Wait() // the segments of such an index are read
+	return all
+}
+
+// choose adds the outlines of one index that suffice. It goes backwards, to see which values are replaced.
+func (s *IndexSearch) choose(x *index, name object.Segment, segs []object.Segment, all []*Outline) {
+	wanted := make([]bool, len(x.lives))
+	for i, l := range x.lives {
+		wanted[i] = s.Wants(l.key)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.At > 0 {
+		s.kept += x.memory
+	}
+	for i, seg := range slices.Backward(segs) {
+		o := x.outlineOf(name, seg)
+		// Of overlapping segments, a reader can need the time marks in the middle.
+		switch {
+		case o == nil || s.kept > keptIndexesMax || s.overlapped(seg):
+		case s.At > 0 && !o.hasLastValue(wanted, s.At):
+			all[i] = o
+		case s.At == 0 && !slices.ContainsFunc(o.events, func(e outlineEvent) bool { return wanted[e.life()] }):
+			all[i] = &Outline{marks: o.marks}
+		}
+	}
+}
+
+// hasLastValue reports whether the outline has the last put of a wanted life, up to a revision. It unmarks
+// the lives that it changes, since their earlier values are replaced.
+func (o *Outline) hasLastValue(wanted []bool, upTo object.Revision) (has bool) {
+	at := o.last
+	for _, e := range slices.Backward(o.events) {
+		if at <= upTo && wanted[e.life()] {
+			has, wanted[e.life()] = has || e.code&bitDeleted == 0, false
+		}
+		if e.code&bitSameRevision == 0 {
+			at--
+		}
+	}
+	return has
+}

@@ -1,0 +1,115 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/term"
+)
+
+// KeysSum summarizes the newest record of each key that exists at a revision: its value, revisions, version and
+// lease. A compaction at that revision leaves KeysSum unchanged.
+type KeysSum struct {
+	Count int64  `json:"count"`
+	Bytes int64  `json:"bytes"`
+	CRC   uint32 `json:"crc"`
+}
+
+var keysCRCTable = crc32.MakeTable(crc32.Castagnoli)
+
+// KeysSumAt reads the KeysSum of a file.
+func KeysSumAt(ctx context.Context, f *File, at revision.Revision) (KeysSum, error) {
+	var keys KeysSum
+	var position []byte
+	err := f.Current(ctx, at, func(_ []byte, r revision.Record) error {
+		position = r.AppendKey(position[:0])
+		keys.Count++
+		keys.Bytes += int64(len(position) + len(r.Value))
+		keys.CRC = crc32.Update(crc32.Update(keys.CRC, keysCRCTable, position), keysCRCTable, r.Value)
+		return nil
+	})
+	return keys, err
+}
+
+// A NoRoomError is returned if the disk cannot hold the copy beside the file. The file is then unchanged.
+type NoRoomError struct{ Need int64 }
+
+// Error says why the history stays.
+func (e *NoRoomError) Error() string {
+	return fmt.Sprintf("the database keeps its history, because the disk has no room for a copy of about %s "+
+		"and a reserve of %s", term.Bytes(e.Need), term.Bytes(disk.Reserve))
+}
+
+// keptContent is all that the copy must have in common with the file.
+type keptContent struct {
+	revision revision.Revision
+	keys     KeysSum
+	// other is the digest of leases, users, roles, alarms and members.
+	other [32]byte
+}
+
+func keptContentOf(ctx context.Context, f *File) (c keptContent, err error) {
+	if c.revision, _, err = f.Revisions(); err != nil {
+		return c, err
+	}
+	if c.other, err = f.Digest(); err != nil {
+		return c, err
+	}
+	c.keys, err = KeysSumAt(ctx, f, c.revision)
+	return c, err
+}
+
+// DropHistory replaces the db file at path by a copy without history and free pages, once the copy is found to
+// have the same content. The directory of path must be private. The new name is not durable.
+//
+// The copy is marked as compacted at its own revision. etcd compares the hashes of two members only if their
+// compactions are equal, so it raises no alarm beside a member that has kept the history.
+func DropHistory(ctx context.Context, path string) (KeysSum, error) {
+	copyPath := path + ".compacted"
+	defer func() { _ = os.Remove(copyPath) }() // after the rename there is none
+	var want, got keptContent
+	err := Read(path, func(f *File) (err error) {
+		if want, err = keptContentOf(ctx, f); err != nil {
+			return err
+		}
+		return writeCopy(ctx, f, copyPath, want)
+	})
+	if err != nil {
+		return KeysSum{}, err
+	}
+	err = Read(copyPath, func(f *File) (err error) {
+		got, err = keptContentOf(ctx, f)
+		return err
+	})
+	if err != nil {
+		return KeysSum{}, err
+	}
+	if got != want {
+		return KeysSum{}, fmt.Errorf("the copy of %s without its history differs: it has %x, want %x", path, got, want)
+	}
+	return got.keys, os.Rename(copyPath, path)
+}
+
+// writeCopy leaves a reserve on the disk, since the old etcd may still run there.
+func writeCopy(ctx context.Context, f *File, path string, c keptContent) error {
+	noRoom := &NoRoomError{Need: c.keys.Bytes + c.keys.Bytes/3} // pages are not full
+	free, err := disk.FreeSpace(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	if free < noRoom.Need+disk.Reserve {
+		return noRoom
+	}
+	err = f.CopyCompacted(ctx, path, c.revision)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return noRoom
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+package recorder
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"io"
+
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/internal/version"
+)
+
+// sealer makes segments. It reuses its buffers.
+type sealer struct {
+	w     *changelog.SealWriter
+	out   bytes.Buffer
+	index changelog.IndexBuilder
+}
+
+func steward() string { return version.Get().Version }
+
+// makeSegment makes a segment of the log's tail and notes, and queues it. What is too large for memory goes
+// to the spool directory at once.
+func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
+	t, now := &l.tail, l.o.now()
+	span, _ := timeline.SpanFact(t.first, t.have, t.firstRecord)
+	seg := object.Segment{
+		Timeline: l.known.timeline, First: t.first, Last: t.have,
+		ID: timeline.NewSegmentID(now, span, check.first, t.count), Encrypted: len(l.o.Recipients) > 0,
+	}
+	seg.Key = object.SegmentKey(seg.Timeline, seg.First, seg.Last, seg.ID, seg.Encrypted)
+	h := changelog.Header{
+		ClusterID: seg.Timeline.Cluster, Timeline: seg.Timeline, First: seg.First, Last: seg.Last,
+		Events: t.events, EtcdVersion: l.known.version, Host: l.o.Host, Steward: steward(),
+		Created: now.UTC().Round(0),
+	}
+	s := &pending{seg: seg, since: t.since, end: l.currentMark()}
+	s.end.Check, s.end.CheckSHA256 = check.Revision, check.SHA256
+	l.queueIndex(z.index.Begin(seg.Timeline))
+	var err error
+	if t.length > memMax {
+		if err = l.queue.spillAll(); err == nil {
+			err = s.writeFile(l.o.SpoolDir, func(f io.Writer) error { return z.write(f, l, h) })
+		}
+	} else {
+		z.out.Reset()
+		err = z.write(&z.out, l, h)
+		s.data = bytes.Clone(z.out.Bytes())
+		s.sum, s.seg.Size = sha256.Sum256(s.data), int64(len(s.data))
+		if z.out.Cap() > 2*int(l.o.SegmentSize) {
+			z.out = bytes.Buffer{}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	l.notes = nil
+	l.learnRecent(seg)
+	due := z.index.End(s.seg, s.sum) // the queue can change s
+	l.queue.add(s)
+	l.queueIndex(due)
+	events := t.events
+	l.update(func(st *Status) { st.Events += events })
+	return nil
+}
+
+// write encodes, compresses and encrypts.
+func (z *sealer) write(dst io.Writer, l *openLog, h changelog.Header) (err error) {
+	if z.w == nil {
+		z.w, err = changelog.NewSealWriter(dst, l.o.Recipients)
+	} else {
+		err = z.w.Reset(dst, l.o.Recipients)
+	}
+	if err != nil {
+		return err
+	}
+	enc, err := changelog.NewEncoder(z.w, h)
+	if err != nil {
+		return err
+	}
+	for rec, err := range changelog.Records(l.tail.buf.Section(0, l.tail.length)) {
+		if err == nil {
+			err = enc.Add(rec)
+			z.index.Add(rec)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, rec := range l.notes {
+		if rec.Proof.Revision > l.tail.have {
+			continue // the log was continued further back
+		}
+		if err := enc.Add(&rec); err != nil {
+			return err
+		}
+	}
+	if err := enc.Close(); err != nil {
+		return err
+	}
+	return z.w.Close()
+}

@@ -1,0 +1,126 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/store"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
+)
+
+// StoreConfig returns the configuration for store.Open. It reads the S3 keys.
+func (c *Config) StoreConfig() (store.Config, error) {
+	if c.withoutBackups != "" {
+		return store.Config{}, fail.New(fail.Usage,
+			fmt.Errorf("no store configured for %s: %s has only other clusters", c.withoutBackups, c.path),
+			hint.F("to back it up too: {steward setup}"))
+	}
+	if c.Store == "" {
+		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
+			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; elsewhere, pass the recovery card with --config FILE",
+				DefaultPath))
+	}
+	sc, err := c.storeConfig(c.Store, c.S3, c.Azure, "")
+	if c.copyInUse == "" {
+		sc.S3.InlineCA = c.card.StoreCA
+	}
+	if c.oldest {
+		sc.S3.Oldest = isWrittenOnce
+	}
+	return sc, err
+}
+
+// storeConfig is StoreConfig for the settings in the block at a path.
+func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Config, error) {
+	login := &checker{Config: c}
+	if login.checkLogin(block, s3, a); login.problems != nil {
+		return store.Config{}, fail.New(fail.Usage, login.problems, "")
+	}
+	if store.AbilitiesOfURL(url).Settings == store.AzureBlock {
+		return c.azureConfig(url, a, join(block, "azure"))
+	}
+	at := join(block, "s3")
+	s := store.S3Options{
+		Endpoint: s3.Endpoint, Region: s3.Region, CAFile: s3.CAFile, Profile: s3.Profile,
+		ObjectLock: store.ObjectLock{Mode: s3.ObjectLock.Mode, Days: s3.ObjectLock.Days},
+		Encryption: s3.encryption(),
+		KeyFiles: store.KeyFiles{
+			AccessKeyID: s3.AccessKeyIDFile, SecretAccessKey: s3.SecretAccessKeyFile,
+			SessionToken: s3.SessionTokenFile,
+		},
+	}
+	if c.given(at + ".path_style") {
+		s.PathStyle = &s3.PathStyle
+	}
+	for _, k := range []struct {
+		field, path string
+		to          *string
+	}{
+		{at + ".access_key_id_file", s3.AccessKeyIDFile, &s.AccessKeyID},
+		{at + ".secret_access_key_file", s3.SecretAccessKeyFile, &s.SecretAccessKey},
+		{at + ".session_token_file", s3.SessionTokenFile, &s.SessionToken},
+	} {
+		text, err := c.readSecret(k.field, k.path)
+		if err != nil && c.ignoresS3(k.field) {
+			return store.Config{URL: url}, nil
+		} else if err != nil {
+			return store.Config{}, err
+		}
+		*k.to = strings.TrimSpace(string(text))
+	}
+	return store.Config{URL: url, S3: s}, nil
+}
+
+// effectiveRecipients is Recipients for any store.
+func (c *Config) effectiveRecipients() ([]age.Recipient, error) {
+	e := c.Encryption
+	if e.None {
+		return nil, nil
+	}
+	keys := e.Recipients
+	if e.RecipientsFile != "" {
+		more, err := c.recipientsFile(e.RecipientsFile)
+		if err != nil {
+			return nil, err
+		}
+		keys = slices.Concat(keys, more)
+	}
+	all, err := envelope.ParseRecipients(keys)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", c.origin("encryption"), err)
+	}
+	if len(all) == 0 {
+		return nil, fail.Refused(errors.New("no encryption recipients configured"),
+			hint.F("set --recipient age1... (from `{steward identity new}` or age-keygen), encryption.recipients in the config, or --no-encryption"))
+	}
+	return all, nil
+}
+
+// recipientsFile reads a file with one public key per line and comments, like age -R.
+func (c *Config) recipientsFile(path string) ([]string, error) {
+	const field = "encryption.recipients_file"
+	text, err := input.ReadFile(path, maxFile)
+	if err != nil {
+		return nil, c.fileError(field, err)
+	}
+	var keys []string
+	for line := range strings.Lines(string(input.Text(text))) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			keys = append(keys, strings.TrimPrefix(line, "Public key: ")) // as age-keygen prints it
+		}
+	}
+	if _, err := envelope.ParseRecipients(keys); err != nil {
+		return nil, c.fileError(field, fmt.Errorf("%s: %w", path, err))
+	}
+	if len(keys) == 0 {
+		return nil, c.fileError(field, fmt.Errorf("%s contains no public key", path))
+	}
+	return keys, nil
+}

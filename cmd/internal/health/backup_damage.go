@@ -1,0 +1,115 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/internal/hint"
+)
+
+// A DamagedBackup failed a verification, or lacks its data or an intact manifest.
+type DamagedBackup struct{ ID, Problem string }
+
+// A DamagedRange is a part of the change log that failed a verification.
+type DamagedRange struct {
+	First, Last int64
+	Problem     string
+	Found       time.Time
+	// Disagrees reports that the objects are intact, but do not rebuild to the data that etcd had.
+	Disagrees bool
+}
+
+var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}")
+
+// judgeSnapshots reports damaged backups. IDs sort by time.
+func (b backupJudge) judgeSnapshots() {
+	if b.Unreadable != "" && b.Err == nil {
+		next := hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}")
+		if b.NewerFormat {
+			next = hint.F("install the newest version that any master has: {steward version}")
+		}
+		b.add(Critical, "backup-store", 0, draft{
+			Text: "the newest backup is unreadable", Evidence: b.Unreadable, NotReady: "store: " + b.Unreadable,
+			Next: next,
+		})
+	}
+	switch {
+	case len(b.Damaged) > 0 && b.Damaged[0].ID > b.NewestID:
+		d := b.Damaged[0]
+		b.add(Critical, BackupDamaged, 0, draft{
+			Text: "the newest backup is damaged", Evidence: d.ID + ": " + d.Problem, Next: afterDamage,
+			NotReady: fmt.Sprintf("backup %s is damaged: %s", d.ID, d.Problem),
+		})
+	case !b.Verified.IsZero() && !b.VerifiedOK:
+		f := draft{
+			Text:     "the last backup that was verified is damaged",
+			Evidence: b.VerifiedID + ": " + b.VerifyProblem, Next: afterDamage,
+		}
+		if !b.NewerIntact { // the store may have done the same to newer ones
+			f.NotReady = fmt.Sprintf("backup %s is damaged: %s", b.VerifiedID, b.VerifyProblem)
+		}
+		b.add(Critical, BackupDamaged, 0, f)
+	case len(b.Damaged) > 0:
+		b.add(Info, BackupDamaged, 0, draft{
+			Text: "an older backup is damaged", Evidence: b.Damaged[0].ID + ": " + b.Damaged[0].Problem,
+			Next: hint.F("{steward backup list --all}"),
+		})
+	}
+}
+
+// judgeLog reports damage in the change log. stewardd takes a snapshot within seconds, so the finding
+// outlasts that: otherwise nobody would learn that the store damages objects.
+func (b backupJudge) judgeLog() {
+	if len(b.DamagedLog) == 0 {
+		return
+	}
+	d := b.DamagedLog[0]
+	what, next := "the change log is damaged", hint.F("check the store's disks; {steward backup verify --all}")
+	if d.Disagrees {
+		what, next = "the change log disagrees with etcd's data", hint.F("{steward backup verify --all --deep}")
+	}
+	severity, f := Critical, draft{
+		Text:     what + " before the newest backup",
+		Evidence: fmt.Sprintf("revisions %d to %d: %s", d.First, d.Last, d.Problem),
+		Next:     next,
+	}
+	switch {
+	case d.Last > b.NewestRevision:
+		f.Text, f.Next = what+" after the newest backup", afterDamage
+		f.NotReady = what + ": " + f.Evidence
+	case !b.VerifiedOK || b.VerifiedRevision < d.Last:
+	case b.Now.Sub(d.Found) <= b.VerifiedMaxAge:
+		severity = Warning
+	default:
+		severity = Info
+	}
+	b.add(severity, BackupDamaged, 0, f)
+}
+
+func (b backupJudge) judgeVerificationAge() {
+	severity, f := Warning, draft{Next: hint.F("{steward backup verify}")}
+	if store.AbilitiesOfURL(b.Store).Roles { // a master's own keys may only write
+		f.Next = hint.F("with keys that can read backups, as those of the restore role: %s", f.Next)
+	}
+	switch age := b.Now.Sub(b.Verified); {
+	case b.Newest.IsZero():
+		return
+	case b.Verified.IsZero():
+		f.Text = "no backup was ever verified"
+		f.Evidence = "each was proven when it was taken, but none was read back from the store"
+		if b.Untrusted {
+			f.Evidence = "verifications by untrusted hosts are ignored (see steward backup trust list)"
+		} else if b.Now.Sub(b.First) <= b.VerifiedMaxAge &&
+			slices.ContainsFunc(b.Daemons, func(d Daemon) bool { return d.Verifies }) {
+			severity, f.Text = Info, "no backup is verified yet: the first verification is scheduled"
+		}
+	case b.VerifiedOK && age > b.VerifiedMaxAge:
+		f.Text = "the last verification is " + span(age) + " old"
+		f.Evidence = fmt.Sprintf("%s at revision %d", b.VerifiedID, b.VerifiedRevision)
+	default:
+		return
+	}
+	b.add(severity, "verify-old", 0, f)
+}

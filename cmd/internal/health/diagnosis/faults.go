@@ -1,0 +1,197 @@
+package diagnosis
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/doctor"
+	"etcd-steward/internal/term"
+)
+
+const (
+	// Present is how old a line of etcd may be to count. etcd repeats a complaint whose cause lasts.
+	Present = 2 * time.Minute
+	// restartsWithin is the time in which two restarts count. The kubelet's pause grows to five minutes.
+	restartsWithin = 6 * time.Minute
+	// startsWithin is how long the kubelet takes to start a pod after a change, and servesWithin how long
+	// etcd takes to refuse its settings or its port.
+	startsWithin = 20 * time.Second
+	servesWithin = 10 * time.Second
+)
+
+// Faults returns what an etcd's recent output and its restarts show. isStalled says that it runs, and serves
+// no request.
+func (s Start) Faults(ctx context.Context, c *control.Control, isStalled bool) (all []recovery.Cause) {
+	if isStalled && s.hangsInSync(ctx) {
+		hang := s.slowDisk("a write to etcd's disk has been hanging for over a second")
+		all = append(all, *hang)
+	}
+	if full := s.saturation(); full != nil {
+		all = append(all, *full)
+	}
+	if !s.Down {
+		all = append(all, s.complaints(s.since(ctx, time.Now().Add(-Present)).Complaints(ctx))...)
+	}
+	restarts := s.unitRestarts(ctx)
+	if s.etcd.Kind == host.StaticPod {
+		restarts = s.podRestarts(ctx, c)
+	}
+	if restarts != nil {
+		all = append(all, *restarts)
+	}
+	return all
+}
+
+// complaints completes the table's words with what is known of this machine.
+func (s Start) complaints(all []recovery.Cause) []recovery.Cause {
+	for i, c := range all {
+		if c.ID == recovery.SlowDisk {
+			all[i] = *s.slowDisk(c.Text)
+			all[i].Output = c.Output
+		}
+		s.nameDataDir(&all[i])
+	}
+	return all
+}
+
+func (s Start) slowDisk(text string) *recovery.Cause {
+	cause := causeOf(recovery.SlowDisk)
+	cause.Text = text
+	cause.Remedy = []string{
+		"stop whatever else writes to the disk of DATA_DIR, or give etcd a disk of its own, an SSD",
+		hint.F("for errors of that disk: {dmesg -T}").String(),
+	}
+	s.nameDataDir(cause)
+	return cause
+}
+
+// Complaints returns the problems of an etcd that runs, the worst first.
+func (o Output) Complaints(ctx context.Context) (all []recovery.Cause) {
+	for _, f := range o.problems(ctx) {
+		cause := o.explain(f)
+		switch f.ID {
+		case doctor.UnknownID:
+			continue
+		case recovery.SlowDisk:
+			if f.Lines < 2 { // every disk has a slow moment
+				continue
+			}
+			cause.Text = fmt.Sprintf("the disk is slow: %d writes to etcd's log took over a second within two minutes", f.Lines)
+		case recovery.Plaintext:
+			i := slices.IndexFunc(o, plaintextPeer.MatchString)
+			if i < 0 { // a port scanner or a mistyped client
+				continue
+			}
+			cause.Output = Quote(o[i])
+		case recovery.LeaderChanges, recovery.PeerSilent:
+		default:
+			if f.Severity < doctor.Serious {
+				continue
+			}
+		}
+		all = append(all, *cause)
+	}
+	return all
+}
+
+var plaintextPeer = regexp.MustCompile(`(rafthttp/|peer endpoint).*(TLS handshake|HTTP response to HTTPS)`)
+
+var systemdEvent = regexp.MustCompile(`^\S+ \S+ systemd\[1\]: (?:\S+\.service: )?(.*)`)
+
+// unitEnds counts how often an etcd that served has ended, and systemd has started it again. A stop that
+// somebody has asked for begins the count anew.
+type unitEnds struct {
+	count         int
+	isStarting    bool
+	isOutOfMemory bool
+	// reason is systemd's line about the last counted end, and pending that about the present one.
+	reason, pending string
+}
+
+func (u *unitEnds) read(line []byte) {
+	m := systemdEvent.FindSubmatch(line)
+	if m == nil {
+		u.isStarting = u.isStarting && !bytes.Contains(line, []byte("ready to serve client requests"))
+		return
+	}
+	switch event := string(m[1]); {
+	case strings.HasPrefix(event, "Stopping "):
+		*u = unitEnds{isStarting: true}
+	case strings.HasPrefix(event, "Main process exited"), strings.HasPrefix(event, "Deactivated successfully"),
+		strings.Contains(event, "'oom-kill'"):
+		u.pending = event
+	case strings.HasPrefix(event, "Scheduled restart job") && !u.isStarting:
+		u.count++
+		u.isStarting, u.reason = true, u.pending
+		u.isOutOfMemory = u.isOutOfMemory || strings.Contains(u.pending, "'oom-kill'")
+	case strings.HasPrefix(event, "Starting "):
+		u.isStarting = true
+	}
+}
+
+func (s Start) unitRestarts(ctx context.Context) *recovery.Cause {
+	if s.etcd.Kind != host.Unit || time.Since(s.At) > restartsWithin {
+		return nil
+	}
+	var ends unitEnds
+	readUnit(ctx, s.machine, s.etcd.Unit, restartsWithin, ends.read)
+	if ends.count < 2 && !ends.isOutOfMemory {
+		return nil
+	}
+	cause := s.restarted(ends.isOutOfMemory, term.Clean(ends.reason))
+	if !ends.isOutOfMemory {
+		cause.Likely = "a watchdog or another tool ends etcd, or etcd crashes"
+		cause.Remedy = []string{hint.F("read what precedes each end: {journalctl -u %s --since -10m}", s.etcd.Unit).String()}
+	}
+	return cause
+}
+
+func (s Start) podRestarts(ctx context.Context, c *control.Control) *recovery.Cause {
+	exit := LastContainerExit(ctx, s.machine, s.etcd)
+	if exit == nil || !keepsEnding(*exit, Changed(ctx, c, s.etcd), time.Now()) {
+		return nil
+	}
+	cause := s.restarted(exit.IsOutOfMemory(), term.Clean(exit.String()))
+	if !exit.IsOutOfMemory() {
+		cause.Likely = "a failing liveness probe, a kubelet and a runtime with different cgroup drivers, or another tool"
+		cause.Remedy = []string{hint.F("see who ends etcd: {journalctl -u %s --since -10m}", KubeletUnit(s.machine)).String()}
+	}
+	return cause
+}
+
+// keepsEnding reports whether a container's end is the second of late, or was for lack of memory. changed is
+// when somebody has last asked for a restart.
+func keepsEnding(exit ContainerExit, changed, now time.Time) bool {
+	const signalled = 128
+	isRecent := now.Sub(exit.Finished) < restartsWithin && exit.Finished.After(changed)
+	wasRestart := exit.Attempt > 0 && now.Sub(exit.Started) < restartsWithin &&
+		exit.Started.After(changed.Add(startsWithin))
+	hasServed := exit.Code == 0 || exit.Code > signalled || exit.Finished.Sub(exit.Started) > servesWithin
+	return isRecent && (exit.IsOutOfMemory() || (wasRestart && hasServed))
+}
+
+func (s Start) restarted(isOutOfMemory bool, reason string) *recovery.Cause {
+	cause := &recovery.Cause{Kind: recovery.OfSurroundings, Text: "etcd has ended at least twice within minutes"}
+	if isOutOfMemory {
+		cause = s.outOfMemory()
+	}
+	cause.ID, cause.Output = recovery.Restarts, reason
+	return cause
+}
+
+func (s Start) outOfMemory() *recovery.Cause {
+	cause := causeOf(killed)
+	cause.File = s.etcd.File()
+	cause.Likely = "the memory limit in this file, or the machine's memory, is too small for the database"
+	cause.Remedy = []string{"raise that limit: etcd needs several times the database's size"}
+	return cause
+}

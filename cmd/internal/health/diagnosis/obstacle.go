@@ -1,0 +1,210 @@
+package diagnosis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/platform"
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
+	"etcd-steward/membership/pki/check"
+)
+
+// The rows of doctor's table that this package can also find without a start.
+const (
+	refusedFlags = "flags"
+	takenPort    = "address-in-use"
+	fullDisk     = "disk-full"
+	failingDisk  = "disk-fails"
+	killed       = "killed"
+	openFiles    = "open-files"
+)
+
+// Obstacle returns what would now keep an etcd from starting, whatever its data; nil if nothing is known to.
+// ended is the result of [Start.Ended].
+func (s Start) Obstacle(ctx context.Context, c *control.Control, ended *recovery.Cause) *recovery.Cause {
+	if s.refusesStill(ended) {
+		return ended
+	}
+	return cmp.Or(s.findRefusedFlag(ctx), s.findTakenPort(ctx, c), s.findUnwritable())
+}
+
+// refusesStill reports whether etcd has refused a setting, and neither its files nor its program have changed
+// since. That covers variables and pods, whose flags cannot be tried without a start.
+func (s Start) refusesStill(ended *recovery.Cause) bool {
+	if ended == nil || ended.ID != refusedFlags || ended.File == "" || s.unit.NeedsReload {
+		return false
+	}
+	hasChanged := func(file string) bool {
+		info, err := os.Stat(s.machine.Path(file))
+		return err == nil && platform.ChangeTime(info) >= s.At.UnixNano()
+	}
+	return !slices.ContainsFunc(slices.Concat(s.etcd.Files, []string{ended.File, s.etcd.Path}), hasChanged)
+}
+
+func (s Start) findRefusedFlag(ctx context.Context) *recovery.Cause {
+	cause := Output{control.RefusedFlag(ctx, s.machine, s.etcd)}.End(ctx, false)
+	if cause == nil || cause.ID != refusedFlags {
+		return nil
+	}
+	cause.File = sourceOf(s.etcd, cause.Output)
+	return cause
+}
+
+var settingName = regexp.MustCompile(`\bETCD_(\w+)|(?:^|\s)--?(\w[\w-]*)`)
+
+// refusedValue matches the name in errors such as: unknown auto-compaction-mode "hourly".
+var refusedValue = regexp.MustCompile(`\s(\w+(?:-\w+)+) \\?"`)
+
+// sourceOf returns the file of a setting that a line of etcd names; "" if etcd has no such setting.
+func sourceOf(e *host.Workload, line string) string {
+	for _, m := range settingName.FindAllStringSubmatch(line, -1) {
+		name := cmp.Or(m[2], strings.ToLower(strings.ReplaceAll(m[1], "_", "-")))
+		for _, arg := range e.Launch.Args {
+			flag, _, _ := strings.Cut(strings.TrimLeft(arg.Text, "-"), "=")
+			if flag == name && m[2] != "" {
+				return cmp.Or(e.Settings[name].Source, arg.Source, e.File())
+			}
+		}
+		if setting, isSet := e.Settings[name]; isSet {
+			return setting.Source
+		}
+	}
+	if m := refusedValue.FindStringSubmatch(line); m != nil {
+		return e.Settings[m[1]].Source
+	}
+	return ""
+}
+
+// findTakenPort counts an open port only if etcd was down before and after. One that crashes again and again
+// has its ports for a moment.
+func (s Start) findTakenPort(ctx context.Context, c *control.Control) *recovery.Cause {
+	e := s.etcd
+	hasOwnNetwork := e.Kind != host.StaticPod && e.Container && e.Network != "host"
+	if !s.Down || hasOwnNetwork {
+		return nil
+	}
+	urls := slices.Concat(e.URLs("listen-client-urls"), e.URLs("listen-peer-urls"), e.URLs("listen-metrics-urls"))
+	urls = slices.DeleteFunc(urls, func(u string) bool { return !isOwnAddress(u) })
+	var open []string
+	isCertain, _ := wait.Until(ctx, 100*time.Millisecond, time.Second, func() (bool, error) {
+		before := Latest(ctx, c, e)
+		open, _ = address.Listening(ctx, urls) // only the end of ctx is an error
+		after := Latest(ctx, c, e)
+		return len(open) == 0 || (before.Down && after.Down && before.At.Equal(after.At)), nil
+	})
+	if !isCertain || len(open) == 0 {
+		return nil
+	}
+	cause := causeOf(takenPort)
+	cause.Text += " at " + open[0]
+	return cause
+}
+
+func isOwnAddress(url string) bool {
+	return address.IsHere(url) || strings.Contains(url, "//0.0.0.0:") || strings.Contains(url, "//[::]:")
+}
+
+// logSegment is what etcd allocates for its log when it starts on new data.
+const logSegment = 64_000_000
+
+func (s Start) findUnwritable() *recovery.Cause {
+	for _, dir := range directoriesOf(s.etcd) {
+		at, err := disk.NearestDir(s.machine.Path(dir))
+		if err != nil {
+			continue // the check of the data reports it
+		}
+		var cause *recovery.Cause
+		var fs unix.Statfs_t
+		free, err := disk.FreeSpace(at)
+		switch {
+		case errors.Is(unix.Access(at, unix.W_OK), unix.EROFS):
+			cause = causeOf(failingDisk)
+			cause.Text = "the file system of " + dir + " is read-only"
+		case err == nil && free < logSegment:
+			cause = causeOf(fullDisk)
+			cause.Text += fmt.Sprintf(": %s has %s free", dir, term.Bytes(free))
+		case unix.Statfs(at, &fs) == nil && fs.Files > 0 && fs.Ffree == 0:
+			cause = causeOf(fullDisk)
+			cause.Text += ": " + dir + " has no free inode"
+		default:
+			continue
+		}
+		return cause
+	}
+	return nil
+}
+
+// directoriesOf returns the data directory, and that of the log if it is set.
+func directoriesOf(e *host.Workload) []string {
+	data, _ := e.DataDir() // if they are unclear, the layout is foreign
+	wal, _ := e.WALDir()
+	return slices.DeleteFunc([]string{data, wal}, func(dir string) bool { return dir == "" })
+}
+
+// unloadable are the codes of `tls check` for files with which etcd does not start.
+var unloadable = []string{"unreadable", "encoding", "key", "unset"}
+
+// Certificates returns the first role of an etcd that fails, and whether that keeps the etcd from starting.
+// It returns nothing while a certificate has expired: `steward recover` replaces that first.
+func Certificates(roles []check.Result, e *host.Workload) (cause *recovery.Cause, isObstacle bool) {
+	for _, r := range roles {
+		for _, p := range r.Problems {
+			if r.Holder != e.Name || !p.Fails || p.Level != check.Critical {
+				continue
+			}
+			if p.Code == "expired" {
+				return nil, false
+			}
+			found := &recovery.Cause{
+				Kind: recovery.OfCertificates, Text: "etcd does not work as " + r.Role + ": " + p.Text,
+				File: fileAtFault(roles, r, p), Remedy: []string{p.Next},
+			}
+			if !isObstacle && slices.Contains(unloadable, p.Code) {
+				cause, isObstacle = found, true
+			}
+			cause = cmp.Or(cause, found)
+		}
+	}
+	return cause, isObstacle
+}
+
+// fileAtFault returns the CA file that a problem names, or else the role's own file. A CA file that does not
+// trust this certificate, but trusts another one, is taken to be right.
+func fileAtFault(roles []check.Result, r check.Result, p check.Problem) string {
+	words := strings.FieldsFunc(p.Text, func(c rune) bool { return c == ' ' || c == ':' })
+	isCA := func(other check.Result) bool { return strings.HasSuffix(other.Role, " CA") }
+	isNamed := func(ca check.Result) bool { return isCA(ca) && slices.Contains(words, ca.Where) }
+	i := slices.IndexFunc(roles, isNamed)
+	if i < 0 {
+		// Each problem with a file names that file first, which can be the private key.
+		named := slices.IndexFunc(words, filepath.IsAbs)
+		if named >= 0 && slices.Contains(unloadable, p.Code) {
+			return words[named]
+		}
+		return r.Where
+	}
+	ca := roles[i]
+	isTrusted := func(other check.Result) bool {
+		return !isCA(other) && len(ca.Chain) > 0 && slices.ContainsFunc(other.Chain, ca.Chain[0].Equal)
+	}
+	if (p.Code == "untrusted" || p.Code == "chain") && slices.ContainsFunc(roles, isTrusted) {
+		return r.Where
+	}
+	return ca.Where
+}

@@ -1,0 +1,284 @@
+package diagnosis
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/doctor"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/wait"
+)
+
+// How much of a start's output is read. A crash can print the stacks of all goroutines after its reason.
+const (
+	tailLines = 5000
+	tailBytes = 2 << 20
+)
+
+// A Start is the latest one of an etcd.
+type Start struct {
+	// Down reports that etcd is known to have no process.
+	Down bool
+	// PID is etcd's process: 0 if there is none, and -1 between two starts or if it is unknown.
+	PID int
+	// At is when a unit's process began, or when a pod last wrote; zero if that is unknown.
+	At time.Time
+
+	machine *host.Machine
+	etcd    *host.Workload
+	unit    control.UnitState
+	// file has output of this start; "" if none has.
+	file string
+	// isUnwritten is set if a kubelet has created that file, and the container has written nothing yet.
+	isUnwritten bool
+}
+
+// Latest finds the latest start, without reading its output.
+func Latest(ctx context.Context, c *control.Control, e *host.Workload) Start {
+	s := Start{machine: c.Machine, etcd: e}
+	for range 3 { // a unit can change its state between two questions
+		before := unitState(ctx, c, e)
+		pid, err := c.Running(ctx, e)
+		s.unit, s.PID = unitState(ctx, c, e), pid
+		if err != nil {
+			s.PID = -1
+		}
+		if before.Sub == s.unit.Sub {
+			break
+		}
+	}
+	s.At = s.unit.Started
+	s.Down = (s.unit.Sub == "auto-restart" && s.PID <= 0) || (s.PID == 0 && e.Kind != host.Container)
+	files := c.Machine.Logs(e)
+	if len(files) == 0 {
+		return s
+	}
+	last := files[len(files)-1]
+	info, err := os.Stat(last)
+	switch {
+	case err != nil:
+	case e.Kind == host.StaticPod:
+		s.file, s.At, s.isUnwritten = last, info.ModTime(), info.Size() == 0
+	case !s.At.IsZero() && !info.ModTime().Before(s.At.Add(-fileClockLag)):
+		s.file = last
+	}
+	return s
+}
+
+// crashesWithin is how long an etcd lives that panics on its data.
+const crashesWithin = 5 * time.Second
+
+// Settled is Latest, but watches a process that has just begun. A directory and the reason for a crash can be
+// read only between two starts.
+func Settled(ctx context.Context, c *control.Control, e *host.Workload) (s Start) {
+	// The caller sees the end of ctx.
+	_, _ = wait.Until(ctx, 100*time.Millisecond, crashesWithin, func() (bool, error) {
+		s = Latest(ctx, c, e)
+		if s.PID <= 0 { // the database's lock keeps it from being read while an unknown process uses it
+			return !s.isUnwritten || time.Since(s.At) > crashesWithin, nil
+		}
+		started, unknown := c.Machine.StartedAt(s.PID)
+		return unknown == nil && time.Since(started) > crashesWithin, nil
+	})
+	return s
+}
+
+// unitState returns the zero value for a pod, and without systemd.
+func unitState(ctx context.Context, c *control.Control, e *host.Workload) (st control.UnitState) {
+	if e.Kind == host.Unit {
+		st, _ = c.Services.State(ctx, e.Unit)
+	}
+	return st
+}
+
+// journalLag is how long journald may take to store the last lines of a process that has just ended.
+const journalLag = 300 * time.Millisecond
+
+// fileClockLag is how far the times of files can be behind the clock: the kernel renews theirs once per tick.
+const fileClockLag = 20 * time.Millisecond
+
+// Ended returns why the start has ended; nil if etcd runs, was stopped in order, or has left no error.
+func (s Start) Ended(ctx context.Context) *recovery.Cause {
+	if !s.Down {
+		return nil
+	}
+	hasFailed := s.unit.Result != "" && s.unit.Result != "success"
+	exit := LastContainerExit(ctx, s.machine, s.etcd)
+	if exit != nil && exit.Finished.Before(s.At.Add(-journalLag)) { // a later container has been created
+		exit = nil
+	}
+	cause := s.Output(ctx).End(ctx, hasFailed)
+	switch {
+	case exit != nil && exit.IsOutOfMemory():
+		cause = s.outOfMemory()
+		cause.Output = Quote(exit.String())
+	case exit != nil && exit.Code != 0 && cause == nil:
+		cause = s.Output(ctx).End(ctx, true)
+		cause.Output = cmp.Or(cause.Output, Quote(exit.String()))
+	case cause != nil && cause.ID == "" && wait.Sleep(ctx, journalLag) == nil:
+		cause = s.Output(ctx).End(ctx, hasFailed)
+	}
+	if cause == nil {
+		return nil
+	}
+	if cause.ID == refusedFlags { // the table's remedy begins with a search for the file
+		if cause.File = sourceOf(s.etcd, cause.Output); cause.File != "" {
+			cause.Remedy = []string{"remove or correct that flag in this file"}
+		} else if len(s.etcd.Files) > 0 {
+			cause.Remedy = []string{"correct the setting that etcd names in " + strings.Join(s.etcd.Files, " or ")}
+		}
+	}
+	dir := s.nameDataDir(cause)
+	denied := deniedFile.FindStringSubmatch(cause.Output)
+	if denied != nil && !strings.HasPrefix(denied[1], dir) { // the table's remedy is for the data
+		cause.File, cause.Likely = denied[1], ""
+		cause.Remedy = []string{"namei -l " + denied[1] + "  # then let etcd's user read the file"}
+	}
+	if cause.Kind == recovery.OfUnknown {
+		cause.Remedy = []string{s.readLog().String()}
+	}
+	return cause
+}
+
+// nameDataDir puts etcd's data directory into a remedy, and returns it.
+func (s Start) nameDataDir(cause *recovery.Cause) string {
+	dir, err := s.etcd.DataDir()
+	if err == nil && plainPath.MatchString(dir) {
+		for i, step := range cause.Remedy {
+			cause.Remedy[i] = strings.ReplaceAll(step, "DATA_DIR", dir)
+		}
+	}
+	return dir
+}
+
+var deniedFile = regexp.MustCompile(`open (/[\w/.-]+): permission denied`)
+
+// plainPath matches a path that needs no quotes in a command.
+var plainPath = regexp.MustCompile(`^[\w/.-]+$`)
+
+func (s Start) readLog() hint.Text {
+	if s.file != "" {
+		return hint.F("read its log: {tail -n 50 %s}", s.file)
+	}
+	return hint.F("read its log: {journalctl -u %s -n 50 --no-pager}", s.etcd.Unit)
+}
+
+// Output returns what can be read of the start's last lines.
+func (s Start) Output(ctx context.Context) Output { return s.since(ctx, time.Time{}) }
+
+// since returns those of the start's last lines that were written after a time.
+func (s Start) since(ctx context.Context, from time.Time) Output {
+	return append(fromLastStart(textsOf(ReadTail(ctx, s.file), from)), textsOf(s.readJournal(ctx), from)...)
+}
+
+func textsOf(lines []Line, from time.Time) (o Output) {
+	for _, line := range lines {
+		if !line.At.Before(from) {
+			o = append(o, line.Text)
+		}
+	}
+	return o
+}
+
+// A Line is one of a log, without the wrapping of its carrier.
+type Line struct {
+	Text string
+	// At is zero if neither the line nor an earlier one has a time.
+	At time.Time
+}
+
+// fromLastStart cuts off the earlier starts in a file to which etcd appends.
+func fromLastStart(o Output) Output {
+	for i, line := range slices.Backward(o) {
+		if strings.Contains(line, `"msg":"Running: "`) || strings.Contains(line, "\tRunning: \t") {
+			return o[i:]
+		}
+	}
+	return o
+}
+
+// ReadTail returns the last lines of a log file; none if it cannot be read.
+func ReadTail(ctx context.Context, file string) []Line {
+	f, err := rootdir.Open(file)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil
+	}
+	return linesOf(ctx, io.NewSectionReader(f, max(0, size-tailBytes), tailBytes))
+}
+
+// readJournal asks for one invocation of the unit. Any user can write the field by which systemd marks its
+// own lines, so those count only from root and from etcd's user.
+func (s Start) readJournal(ctx context.Context) []Line {
+	id := s.unit.Invocation
+	if id == "" {
+		return nil
+	}
+	uid, _, _ := control.RunsAs(s.machine, s.etcd) // for an unknown user, it is root's
+	text, _ := exec.CommandContext(ctx, "journalctl", "--no-pager", "--quiet", "--all", "--output=cat",
+		"--lines="+strconv.Itoa(tailLines), "_SYSTEMD_INVOCATION_ID="+id,
+		"+", "INVOCATION_ID="+id, "_UID=0", "_UID="+strconv.Itoa(uid)).Output() // without a journal, the cause is unknown
+	return linesOf(ctx, bytes.NewReader(text))
+}
+
+func linesOf(ctx context.Context, r io.Reader) (o []Line) {
+	// A part of the output is of use too.
+	_ = doctor.Lines(ctx, r, func(text []byte, at time.Time) { o = append(o, Line{string(text), at}) })
+	return o[max(0, len(o)-tailLines):]
+}
+
+// NewControl returns a control whose waits for etcd end as soon as a start has failed.
+func NewControl(m *host.Machine) *control.Control {
+	c := control.New(m)
+	c.Diagnose = latestFailure
+	return c
+}
+
+func latestFailure(ctx context.Context, c *control.Control, e *host.Workload, since time.Time) *control.Failure {
+	s := Latest(ctx, c, e)
+	if s.Down && e.Kind == host.StaticPod {
+		if failure := kubeletFailure(ctx, c, since); failure != nil {
+			return failure
+		}
+	}
+	if s.At.Before(since.Add(-fileClockLag)) {
+		return nil
+	}
+	cause := s.Ended(ctx)
+	if cause == nil {
+		return nil
+	}
+	text := fmt.Sprintf("%s has ended: %s", e.Label(), cause.Text)
+	if cause.Output != "" {
+		text += fmt.Sprintf(" (%s)", cause.Output)
+	}
+	if cause.File != "" { // a plan can have copied the setting into a file of its own
+		text += ", in " + cause.File
+	}
+	isFatal := cause.ID == doctor.UnknownID || cause.ID == killed ||
+		signature(cause.ID).Severity == doctor.Fatal
+	return &control.Failure{
+		At: s.At, Err: fail.Hint(errors.New(text), hint.F("{steward doctor} names the remedy")),
+		Final: isFatal || s.unit.Active == "failed",
+	}
+}

@@ -1,0 +1,154 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/hint"
+)
+
+// evidenced is the rule for every step that a diagnosis has led to. A step that loses nothing may be tried.
+// Any other step, question or verdict needs that no master is kept from working by something other than its
+// data.
+func (s *scene) evidenced(c Choice) Choice {
+	lacksDaemon := func(m Master) bool { return m.Unfinished.DaemonDown && m.Login != nil }
+	if c.Action == Finish && slices.ContainsFunc(s.masters, lacksDaemon) { // setup gives stewardd the login
+		return s.loggedIn(c)
+	}
+	if c.Action.Weight() == Start.Weight() {
+		return c
+	}
+	var hindered []Master
+	var causes []Cause
+	for _, m := range s.masters {
+		cause := s.hindrance(m, c)
+		if cause != nil {
+			hindered = append(hindered, m)
+			causes = appendCause(causes, m, cause)
+			causes[len(causes)-1].rank = cmp.Or(cause.rank, rankStart)
+		}
+	}
+	if len(hindered) > 0 {
+		causes = ranked(append(ownCauses(hindered), causes...))
+		return s.leaveToPerson(hindered, causes[0]).because(causes)
+	}
+	return s.loggedIn(c)
+}
+
+// hindrance returns what a person must see to on a master before a choice stands; nil if there is nothing.
+func (s *scene) hindrance(m Master, c Choice) *Cause {
+	isMisdirection := func(c Cause) bool { return c.isMisdirection() }
+	switch {
+	case m.Foreign != "", s.isOverruled(m):
+		return nil
+	case m.Obstacle != nil && s.isInTheWay(m, c):
+		return m.Obstacle
+	case !s.hasQuorum() && slices.ContainsFunc(m.Faults, isMisdirection):
+		return &m.Faults[slices.IndexFunc(m.Faults, isMisdirection)]
+	case m.Disk.State == NotChecked:
+		return &Cause{Kind: OfUnknown, Text: "the check of the data has failed: " + m.Disk.Unchecked}
+	case s.tried(StartAdded, m.Host) && m.Ended != nil:
+		return m.Ended
+	case m.Disk.State == Sound && s.tried(Start, m.Host) && !s.hasEvidenceAgainst(m):
+		silent := &Cause{Kind: OfUnknown, Text: "etcd has no process, and has left no error", rank: rankSymptom}
+		return cmp.Or(m.Unstarted, m.Ended, silent)
+	}
+	return nil
+}
+
+// isOverruled reports whether a flag says what to do with a master's data, whatever has been found.
+func (s *scene) isOverruled(m Master) bool { return s.Insists || s.Point != "" || s.isGivenUp(m.Self) }
+
+// isInTheWay reports whether a master's obstacle matters. An etcd that runs meets one only at its next start.
+func (s *scene) isInTheWay(m Master, c Choice) bool {
+	isRestarted := c.Action.Weight() == Restore.Weight() ||
+		(c.Action == Rejoin && slices.Contains(c.On, m.Host))
+	switch {
+	case m.Obstacle.isMisdirection():
+		return true
+	case m.Obstacle.Kind == OfCertificates && s.hasQuorum() && m.Disk.State != Sound:
+		return false // a rejoin issues the certificates that are missing, and checks the others first
+	}
+	return m.Disk.State != InUse || isRestarted
+}
+
+// hasEvidenceAgainst reports whether a sound disk is known to be of no use. A failed start alone does not
+// show that.
+func (s *scene) hasEvidenceAgainst(m Master) bool {
+	disowns := func(side Side) bool { return side.Quorum && !m.Disk.belongs(side) }
+	isRefused := (m.Ended != nil && m.Ended.Kind == OfData) || s.wasRemoved(m)
+	return isRefused || slices.ContainsFunc(s.sides, disowns)
+}
+
+// wouldFailAgain reports whether the last start has failed, and an obstacle is still there. An error alone
+// may be of a cause that has been removed since, so only another start can tell.
+func (s *scene) wouldFailAgain(m Master) bool {
+	return m.Ended != nil && m.Obstacle != nil && !s.isOverruled(m)
+}
+
+func (s *scene) hasQuorum() bool {
+	return slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum })
+}
+
+// leaveToPerson refuses. It names the flag that overrules the refusal, unless new data would meet the same
+// cause.
+func (s *scene) leaveToPerson(hindered []Master, first Cause) Choice {
+	var members []Member
+	for _, m := range hindered {
+		members = append(members, Member{Name: cmp.Or(m.Self.Label(), m.Host)})
+	}
+	best, where := byProgress(hindered)[0], list(hosts(hindered))
+	found := fmt.Sprintf("etcd would not work on %s, even with new data.", where)
+	overrule := hint.F("to give up the data there all the same: {steward recover --wiped %s}", joinFlag(labels(members)))
+	switch state := best.Disk.State; {
+	case state == Sound:
+		found = fmt.Sprintf("etcd does not start on %s, although the data there is sound.", where)
+	case state == NotChecked:
+		found = fmt.Sprintf("The data of %s could not be checked.", where)
+	case state == InUse && first.ID == Plaintext:
+		found = fmt.Sprintf("etcd runs on %s, but its settings do not fit the member list.", where)
+	case state == InUse && first.isMisdirection():
+		found = fmt.Sprintf("etcd runs on %s, but not on its data or at its address.", where)
+		if best.Doubt != nil && len(s.sides) == 1 { // beside another side, that flag would choose one
+			overrule = acceptAdvice(best.Self.Label())
+		}
+	case state == NoData:
+		overrule = hint.F("if the cause does not apply: {steward recover --wiped %s}", joinFlag(labels(members)))
+	}
+	hasData := best.Disk.State == Sound || best.Disk.State == Damaged
+	switch {
+	case (hasData || first.ID == Plaintext) && !first.mayEndWithNewData(),
+		hasData && !s.hasQuorum() && s.isOvertaken(best):
+		return refusal(found, removeCause)
+	case hasData && !s.hasQuorum():
+		overrule = hint.F("to restore from that data all the same: {steward recover --use %s}", best.Self.Label())
+	}
+	return refusal(found, hint.F("%s; %s", removeCause, overrule))
+}
+
+// isOvertaken reports whether another disk or member of a master's cluster is known to have more writes.
+func (s *scene) isOvertaken(m Master) bool {
+	hasMore := func(other Master) bool {
+		d := other.Disk
+		return d.Cluster == m.Disk.Cluster && d.Revision > max(m.Disk.Reach, m.Disk.Revision)
+	}
+	return slices.ContainsFunc(s.masters, hasMore) || s.answersFurther([]Master{m}) != nil
+}
+
+// loggedIn keeps members that only want a password from counting as lost.
+func (s *scene) loggedIn(c Choice) Choice {
+	refused := s.where(func(m Master) bool { return m.Login != nil })
+	isInsisted := c.Action.Weight() == Restore.Weight() && (s.Insists || len(s.Gone)+len(s.Wiped) > 0)
+	if len(refused) == 0 || isInsisted || (s.hasQuorum() && c.Action.Weight() == 0) {
+		return c
+	}
+	login := refused[0].Login
+	if !login.Missing {
+		return refusal("etcd runs, and refuses the login: "+login.Reason+".", hint.Parse(login.Advice))
+	}
+	return Choice{
+		Order: Order{Action: AskLogin}, Found: "etcd runs, and wants a user and a password.",
+		Next: hint.F("{steward recover --user root --password-file FILE}"),
+	}
+}

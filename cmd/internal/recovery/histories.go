@@ -1,0 +1,236 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/timeline"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// firstRevision is that of a cluster that never had a key.
+const firstRevision = 1
+
+// A rival is a history that only a person may give up. At most one of its fields is set; with none, it is
+// the store's.
+type rival struct {
+	side   *Side
+	master *Master
+}
+
+func (s *scene) describe(r rival) History {
+	switch {
+	case r.side != nil:
+		what := "what runs on "
+		isReplaced := func(old Side) bool { return probe.DataReplaces(r.side.Revision, old.Revision) }
+		if slices.ContainsFunc(s.sides, isReplaced) {
+			what = "the restored cluster on "
+		}
+		return History{Use: labels(r.side.Members)[0], Text: what + r.side.Describe()}
+	case r.master != nil:
+		d := r.master.Disk
+		text := d.Dir + " on " + r.master.Host
+		if d.State == Damaged {
+			text = "what can be saved of the damaged " + text
+		} else if d.Revision > 0 {
+			text += fmt.Sprintf(", at revision %d", d.Revision)
+		}
+		return History{Use: r.master.Self.Label(), Text: text}
+	}
+	return History{Use: UseStore, Text: "the store, " + s.store.Describe()}
+}
+
+// Describe names the members, and says how far they are.
+func (side Side) Describe() string {
+	state := ""
+	if !side.Quorum {
+		state = ", without a quorum"
+	}
+	if side.Revision == 0 { // it does not say without a password
+		return list(labels(side.Members)) + state
+	}
+	return fmt.Sprintf("%s%s, at revision %d", list(labels(side.Members)), state, side.Revision)
+}
+
+// Describe says how far a store with backups goes.
+func (s Store) Describe() string {
+	if s.AsOf.IsZero() {
+		return fmt.Sprintf("at revision %d", s.Revision)
+	}
+	return fmt.Sprintf("at revision %d, as of %s", s.Revision, term.Time(s.AsOf))
+}
+
+// isChosen reports whether the person has named a history.
+func (s *scene) isChosen(r rival) bool {
+	switch {
+	case r.side != nil:
+		return slices.Contains(labels(r.side.Members), s.Use)
+	case r.master != nil:
+		return s.Use == UseSurvivor || s.Use == r.master.Self.Label()
+	}
+	return s.Use == UseStore
+}
+
+// settle returns the only history, or the one that the person has chosen. Otherwise it returns the question.
+func (s *scene) settle(rivals []rival, found string) (rival, *Choice) {
+	if len(rivals) == 1 {
+		return rivals[0], nil
+	}
+	i := slices.IndexFunc(rivals, s.isChosen)
+	if i >= 0 {
+		return rivals[i], nil
+	}
+	ask := &Choice{
+		Order: Order{Action: AskHistory}, Found: found,
+		Loses: "Histories are never merged. The others stay in the store, or in renamed directories.",
+	}
+	for _, r := range rivals {
+		ask.Histories = append(ask.Histories, s.describe(r))
+	}
+	return rival{}, ask
+}
+
+// recommending names the commonest accident: a single member has started without its data.
+func (s *scene) recommending(ask Choice, rivals []rival) Choice {
+	if len(rivals) != 2 || rivals[0].side == nil || rivals[1] != (rival{}) {
+		return ask
+	}
+	side := *rivals[0].side
+	m := s.masterOf(side.Members[0])
+	current := s.store.Clusters.Of(s.store.Cluster)
+	switch {
+	case m != nil && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)) && m.Disk.Founded.After(current.Since):
+		ask.Found = fmt.Sprintf("etcd on %s started empty at %s. The store has the data from before.", m.Host,
+			term.Time(m.Disk.Founded))
+	case side.Revision == firstRevision:
+		ask.Found = "The cluster that runs has never had a key. The store has the data from before."
+	case current.ID != "" && s.store.Clusters.Judge(side.data()).Successor == current.ID:
+		ask.Found = "The cluster that runs was replaced, and has returned. The store has the writes since."
+	default:
+		return ask
+	}
+	store := ask.Histories[1]
+	store.Recommended = true
+	ask.Histories = []History{store, ask.Histories[0]}
+	return ask
+}
+
+// claims returns the sides that could be the cluster.
+func (s *scene) claims() []rival {
+	var all, withKeys []rival
+	for i := range s.sides {
+		side := &s.sides[i]
+		if !side.Quorum || side.Outvoted {
+			continue
+		}
+		all = append(all, rival{side: side})
+		if side.Revision > firstRevision {
+			withKeys = append(withKeys, rival{side: side})
+		}
+	}
+	switch {
+	case len(withKeys) > 0:
+		return withKeys
+	case len(all) > 0:
+		return all[:1]
+	}
+	// Masters have seen the same members differently.
+	return []rival{{side: &s.sides[slices.IndexFunc(s.sides, func(side Side) bool { return side.Quorum })]}}
+}
+
+// rivalsOf adds to the running sides what they may have lost: other members' data, and the store's.
+func (s *scene) rivalsOf(claims []rival) []rival {
+	all := slices.Clone(claims)
+	isKept := func(d timeline.ClusterData) bool {
+		replaces := func(c rival) bool { return s.supersedes(*c.side, d) }
+		return slices.ContainsFunc(claims, replaces)
+	}
+	for i := range s.sides {
+		side := &s.sides[i]
+		if !side.Quorum && !isKept(side.data()) {
+			all = append(all, rival{side: side})
+		}
+	}
+	progress := byProgress(s.masters)
+	for i := range progress {
+		m := &progress[i]
+		isStopped := m.Disk.State != NoData && s.sideOf(m.Self) == nil
+		if isStopped && (m.Disk.Surplus != "" || !isKept(m.Disk.data())) {
+			all = append(all, rival{master: m})
+		}
+	}
+	continuesStore := func(c rival) bool { return !s.isForeignToStore(*c.side) }
+	isEmpty := claims[0].side.Revision == firstRevision && s.store.Revision > firstRevision
+	if s.isBroken() || isEmpty || (len(claims) > 1 && !slices.ContainsFunc(claims, continuesStore)) {
+		all = append(all, rival{})
+	}
+	return all
+}
+
+// supersedes reports whether nobody would want some data instead of a side's: it is the side's own past, it
+// has no key, or a restore or a person has put the side in its place.
+func (s *scene) supersedes(side Side, d timeline.ClusterData) bool {
+	isOwn := d.Cluster == "" || (d.Cluster == side.Cluster && d.Revision <= side.Revision)
+	isAccepted := d.Cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
+	isEmpty := d.Revision > 0 && d.Revision <= firstRevision
+	// A restore long ago has left its bump too. So where there is a store, that must know of the restore.
+	isRestored := !s.store.Configured || s.isJustRestored() ||
+		s.store.Clusters.Judge(side.data()).Relation == timeline.RelationContinues
+	// etcd derives IDs from its settings, so a cluster that was set up anew can look like a replaced one.
+	founded := s.store.Clusters.Judge(timeline.ClusterData{Cluster: d.Cluster, Founded: d.Founded})
+	hasReplacedID := s.store.Clusters.Of(d.Cluster).Relation == timeline.RelationReplaced
+	isLater := hasReplacedID && founded.Relation == timeline.RelationOther
+	isReplaced := isAccepted || (isRestored && probe.DataReplaces(side.Revision, d.Revision))
+	return isOwn || isEmpty || (isReplaced && !isLater)
+}
+
+// isReplaced reports whether a disk may be passed over without a question, while no cluster works.
+func (s *scene) isReplaced(d Disk) bool {
+	if s.store.Configured {
+		return s.store.Clusters.Judge(d.data()).Relation == timeline.RelationReplaced
+	}
+	isNewer := func(m Master) bool { return probe.DataReplaces(m.Disk.Revision, d.Revision) }
+	runsNewer := func(side Side) bool { return probe.DataReplaces(side.Revision, d.Revision) }
+	return slices.ContainsFunc(s.masters, isNewer) || slices.ContainsFunc(s.sides, runsNewer)
+}
+
+func (d Disk) data() timeline.ClusterData {
+	return timeline.ClusterData{Cluster: d.Cluster, Revision: d.Revision, Founded: d.Founded, Written: d.Written}
+}
+
+func (side Side) data() timeline.ClusterData {
+	return timeline.ClusterData{Cluster: side.Cluster, Revision: side.Revision}
+}
+
+// differs reports whether members with the ID of a side's cluster are known to have other data.
+func (s *scene) differs(side Side) bool {
+	return slices.ContainsFunc(s.sides, func(other Side) bool {
+		return other.Cluster == side.Cluster && !has(other.Members, side.Members[0])
+	})
+}
+
+// isBroken reports whether the running cluster contradicts the store. After a restore, new machines see that
+// until the master that planned it has joined the roster.
+func (s *scene) isBroken() bool { return s.store.Break && !s.isJustRestored() }
+
+func (s *scene) isJustRestored() bool {
+	return slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })
+}
+
+// isForeignToStore reports whether the backups are of another cluster than a side. No daemon calls that a
+// break while the cluster of the backups may still be running.
+func (s *scene) isForeignToStore(side Side) bool {
+	return s.store.Cluster != "" && side.ownCluster() != s.store.Cluster
+}
+
+// mayPrecede reports whether a disk can be an earlier state of the best one. Members that began anew get the
+// cluster's ID again, and would mix their data into its history.
+func (s *scene) mayPrecede(d, best Disk) bool {
+	if d.Member == best.Member || len(best.Voters) == 0 {
+		return true
+	}
+	standing := probe.DiskAgainstStore(d.Reach, s.store.Revision, probe.ContentNotCompared)
+	isSuspect := s.store.Break || !has(d.Voters, Member{ID: best.Member})
+	return has(best.Voters, Member{ID: d.Member}) && (standing != probe.DiskBehind || !isSuspect)
+}

@@ -1,0 +1,123 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// A Restoration is a restore that is done, or under way.
+type Restoration struct {
+	// Cluster is the one that the restore makes, and Revision the restore point.
+	Cluster  string `json:"cluster_id,omitempty"`
+	Revision int64  `json:"revision,omitempty"`
+	// Snapshot is set if the restore point is that backup alone.
+	Snapshot string `json:"snapshot,omitempty"`
+	// Typed has the flags with which a person asked for it, and Resolved the same with an absolute time. Only
+	// the master that has made the plan knows them.
+	Typed    string `json:"typed,omitempty"`
+	Resolved string `json:"resolved,omitempty"`
+	// Done is when it ended.
+	Done time.Time `json:"done,omitzero"`
+}
+
+// isRepeatedWithin is how soon a time such as -1m must be typed again to mean an unfinished restore.
+const isRepeatedWithin = time.Hour
+
+// means reports whether the person has named a point with flags that were recorded. A map that steward has
+// proposed follows the typed ones.
+func means(recorded, flags string) bool {
+	return flags != "" && (recorded == flags || strings.HasPrefix(recorded, flags+" --map "))
+}
+
+// asksFor reports whether the person's point is that of a restore. A relative time moves on between two runs,
+// and names another point once it lies in the restored cluster's own life.
+func (s *scene) asksFor(r Restoration, isUnfinished bool) bool {
+	limit := r.Done
+	if isUnfinished {
+		limit = limit.Add(isRepeatedWithin)
+	}
+	isRetyped := means(r.Typed, s.Point) && (r.Done.IsZero() || s.Time.Before(limit))
+	isNamed := (s.Revision > 0 && s.Revision == r.Revision) || (s.Snapshot != "" && s.Snapshot == r.Snapshot)
+	return isRetyped || means(r.Resolved, strings.Join(s.PointFlags, " ")) || (isNamed && !s.Mapped)
+}
+
+// alreadyRestored returns the restore of the person's point, as long as its cluster runs; nil otherwise.
+func (s *scene) alreadyRestored() *Restoration {
+	for _, m := range s.masters {
+		r := m.Restored
+		runs := func(side Side) bool { return side.Quorum && side.ownCluster() == r.Cluster }
+		if s.Point != "" && r != nil && slices.ContainsFunc(s.sides, runs) && s.asksFor(*r, m.Unfinished.Planned) {
+			return r
+		}
+	}
+	return nil
+}
+
+// describe says why the person's point is not restored again. flags ask for that point.
+func (r Restoration) describe(flags []string) hint.Text {
+	return hint.F("The point was already restored at %s, as revision %d, and is not restored twice. To restore anew, "+
+		"and lose the writes since: {steward restore plan %s}", term.Time(r.Done), r.Revision, flags)
+}
+
+// rewind restores the point that the person has named.
+func (s *scene) rewind() (Choice, bool) {
+	if s.Point == "" {
+		return Choice{}, false
+	}
+	if s.NoLock && cmp.Or(s.MapSize, len(s.withoutGone(Voters(s.masters)))) > 1 {
+		next := hint.Plain("restore each master by hand: docs/restore/cluster.md#by-hand")
+		if s.Mapped {
+			next = hint.Plain("give --map one member; afterwards, type steward recover on each of the other new machines")
+		}
+		return refusal("You have asked for "+s.Point+", but a store without a lock cannot restore several masters.",
+			next), true
+	}
+	c := Choice{
+		Order: Order{Action: Rewind, Gone: s.Gone}, On: []string{s.planner().Host},
+		Found: "You have asked for " + s.Point + ".", Does: "Restore all masters. The plan shows what that loses.",
+	}
+	if !s.store.Configured { // no other machine can take part in the plan
+		c.Gone = slices.Concat(s.Gone, s.Wiped)
+	}
+	if len(s.Gone) > 0 && !s.Mapped {
+		c.Members = s.withoutGone(Voters(s.masters))
+	}
+	return c, true
+}
+
+// isAskedFor reports whether the person's point is that of an open restore.
+func (s *scene) isAskedFor(p *Plan) bool {
+	isTyped := func(recorded string) bool {
+		return means(recorded, s.Point) || means(recorded, strings.Join(s.PointFlags, " "))
+	}
+	return slices.ContainsFunc(p.Points, isTyped) ||
+		s.asksFor(Restoration{Revision: p.Revision, Snapshot: p.Snapshot}, true)
+}
+
+// refuseOtherPoint keeps an open restore from taking the place of the person's point. Only the master that
+// has made the plan can compare a time, a file or a map. A script types the same point on every master, so
+// the others join a plan that is recent.
+func (s *scene) refuseOtherPoint(taking []Master) (Choice, bool) {
+	p := taking[max(0, slices.IndexFunc(taking, func(m Master) bool { return m.Plan.Leads }))].Plan
+	isComparable := (p.Leads && !p.Late) || s.Revision > 0 || (s.Snapshot != "" && p.Snapshot != "")
+	isLikely := p.IsRecent || p.Late || strings.HasPrefix(s.Point, "--map")
+	if s.Point == "" || s.isAskedFor(p) || (!isComparable && isLikely) {
+		return Choice{}, false
+	}
+	found := fmt.Sprintf("You have asked for %s, but a restore of revision %d is unfinished.", s.Point, p.Revision)
+	next := hint.F("to finish that one: {steward recover --to-revision %d}", p.Revision)
+	if !isComparable {
+		found += " Only " + p.By + " can tell whether that is the same point."
+	}
+	if !p.Late { // otherwise the other masters have finished it
+		next = hint.F("%s; to give it up, on %s: %s, then type this command again", next, list(p.Begun),
+			hint.F("{steward restore rollback}").Elsewhere())
+	}
+	return refusal(found, next), true
+}

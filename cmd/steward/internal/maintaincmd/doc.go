@@ -1,2 +1,0 @@
-// Package maintaincmd has the commands defrag, compact, alarm and nospace.
-package maintaincmd

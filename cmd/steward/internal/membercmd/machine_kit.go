@@ -1,0 +1,137 @@
+package membercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/setup"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/restore/planner"
+)
+
+// A KitRestorer is [planner.Node.RestoreReplaced]. The restore commands provide it, and import this package.
+type KitRestorer func(context.Context, *command.Session, planner.Replacement) (bool, error)
+
+// restoreIfEmpty gives an empty machine the node kit that has its name and address.
+func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined, k changeKind,
+	b membership.Basis,
+) error {
+	if j.NoStore() || j.State.Phase != plan.Open || j.State.Steps[membership.ActionConfigure] != nil {
+		return nil
+	}
+	site, err := j.Site()
+	if err != nil {
+		return err
+	}
+	site.Host.SetAside, site.Host.Image = k.setAside, k.image
+	_, lacks := site.Host.Prospect(b)
+	restored, err := restore(ctx, j.Session, planner.Replacement{
+		Member: formerName(b), Empty: site.Host.NeedsKit(ctx, j.Plan, b),
+		Signed:     errors.Is(lacks, control.ErrNoPKI) && !site.Host.Machine.HasMember(),
+		ClearStray: func(ctx context.Context) error { return site.ClearStray(ctx, j.Plan, j.Note) },
+	})
+	if err != nil || !restored {
+		return err
+	}
+	return k.Prepare(ctx, j) // with the kit's certificates
+}
+
+// formerName returns the name under which the new member's machine may have been a master before.
+func formerName(b membership.Basis) string {
+	if address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
+		return b.Removed().Name
+	}
+	return b.Adds.Name
+}
+
+// becomesMember reports whether a request makes this machine a member, as far as that is known without the
+// cluster. A replacement at the same address names none, so the store is asked for it.
+func becomesMember(ctx context.Context, s *command.Session, want request) bool {
+	if want.peerURL != "" {
+		return address.CheckHere(want.peerURL) == nil
+	}
+	r, err := s.Silent().Repository(ctx)
+	if err != nil {
+		return false
+	}
+	var stored membership.Cluster
+	for _, m := range planner.StoredMembers(ctx, r) {
+		spec := membership.Spec{Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}
+		stored.Members = append(stored.Members, membership.Member{Spec: spec})
+	}
+	m, err := stored.Find(want.member)
+	if err != nil {
+		return want.member == command.Hostname()
+	}
+	return address.CheckHere(cmp.Or(m.PeerURLs...)) == nil
+}
+
+// restoreBeforePlan gives an empty machine its node kit, if it cannot even reach the cluster without one.
+func (restore KitRestorer) restoreBeforePlan(ctx context.Context, s *command.Session, member string,
+	setAside bool,
+) error {
+	_, err := restore(ctx, s, planner.Replacement{
+		Member: member, Empty: !s.Machine().HasMember() && !reachesOthers(ctx, s), SetAside: setAside,
+	})
+	return err
+}
+
+// reachesOthers reports whether an endpoint answers that is not the etcd which a package has started here.
+func reachesOthers(ctx context.Context, s *command.Session) bool {
+	access, err := s.Access()
+	if err != nil {
+		return false
+	}
+	if len(s.Machine().Etcds) > 0 {
+		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
+	}
+	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	return err == nil && slices.ContainsFunc(v.Answers,
+		func(a probe.Answer) bool { return a.Err == nil || a.AuthRefused })
+}
+
+// noteEmptyMachine says what a person must bring to a new machine before the printed command works there.
+func noteEmptyMachine(ctx context.Context, all *plancmd.Plans, b membership.Basis) {
+	if b.Adds == nil {
+		return
+	}
+	if all.Config.Trust.RosterKey != "" {
+		all.Note("on an empty machine, add --config FILE with the recovery card; to print it here: %s",
+			hint.F("{steward setup --card}"))
+	} else if file := all.Config.S3.CAFile; file != "" {
+		all.Note("an empty machine first needs a copy of %s", file)
+	}
+	if store.AbilitiesOfURL(all.Config.Store).Settings == store.S3Block {
+		all.Note("without S3 keys of its own, it needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	if a := all.Config.Azure; store.AbilitiesOfURL(all.Config.Store).Settings == store.AzureBlock && a.Identity == "" {
+		all.Note("it also needs %s: %s", setup.AzureSecret(a), setup.InstallAzureSecret(a))
+	}
+	name := formerName(b)
+	r, err := all.Repository(ctx)
+	if err != nil {
+		return
+	}
+	if hosts, _ := kit.StoreOf(r.Documents()).Hosts(ctx); slices.Contains(hosts, name) {
+		all.Note("it can restore the node kit of %s, with the age identity and keys that have both the backup and the restore role", name)
+	}
+}
+
+// noteControlPlane warns if a master of Kubernetes has got only its etcd.
+func noteControlPlane(s *command.Session, b membership.Basis) {
+	if b.Like != nil && b.Like.Kind == host.StaticPod && len(s.Machine().Part("kube-apiserver")) == 0 {
+		s.Note("this machine runs etcd, but no API server; if it needs one, see docs/restore/new-machines.md")
+	}
+}

@@ -1,0 +1,62 @@
+package membercmd
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"testing"
+
+	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/membership/maintain"
+)
+
+// TestAlarmHint checks that CORRUPT comes first: no other alarm matters while the members' data differ.
+func TestAlarmHint(t *testing.T) {
+	full, corrupt := maintain.Alarm{Kind: "NOSPACE"}, maintain.Alarm{Kind: "CORRUPT"}
+	if h := alarmHint([]maintain.Alarm{corrupt, full}).String(); !strings.HasPrefix(h, "steward health") {
+		t.Error(h)
+	}
+	if h := alarmHint([]maintain.Alarm{full}).String(); h != "steward nospace" {
+		t.Error(h)
+	}
+}
+
+// TestTwoDefragmentations checks that a second operator is refused, also on the same machine: two
+// defragmentations at once could stop two members at the same moment. An unusable store does not prevent one.
+func TestTwoDefragmentations(t *testing.T) {
+	var said bytes.Buffer
+	c, err := command.NewTree(&command.Spec{}, command.Env{Stderr: &said}).Parse()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("STEWARD_CLUSTER", "main")
+	s := &maintenance{Session: &command.Session{Call: c, Config: &config.Config{Store: "file://" + t.TempDir()}}}
+	for range 2 { // the first one has released the lock
+		first, second := false, errors.New("never asked")
+		err := s.exclusively(t.Context(), func() error {
+			first = true
+			second = s.exclusively(t.Context(), func() error {
+				t.Error("two defragmentations at once")
+				return nil
+			})
+			return nil
+		})
+		if err != nil || !first || fail.ExitCode(second) != fail.Unsafe ||
+			!strings.Contains(second.Error(), "process") {
+			t.Fatalf("the first: %v, %v; the second: %v", first, err, second)
+		}
+	}
+	if said.Len() > 0 {
+		t.Error(said.String())
+	}
+	done := false
+	s.Config = &config.Config{Store: "file:///there/is/no/such/directory"}
+	if err := s.exclusively(t.Context(), func() error { done = true; return nil }); err != nil || !done {
+		t.Errorf("without a store: %v, %v", done, err)
+	}
+	if !strings.Contains(said.String(), "warning: the store cannot be used") {
+		t.Error(said.String())
+	}
+}

@@ -1,2 +1,0 @@
-// Package screen prints what several groups of commands show.
-package screen

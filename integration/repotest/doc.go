@@ -1,0 +1,2 @@
+// Package repotest creates the content of repositories for tests.
+package repotest

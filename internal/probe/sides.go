@@ -1,0 +1,182 @@
+package probe
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A Side has members that share their data, in the order of the survey.
+type Side []*Answer
+
+// Has reports whether a member is on the side.
+func (s Side) Has(id uint64) bool {
+	return slices.ContainsFunc(s, func(a *Answer) bool { return a.MemberID == id })
+}
+
+// HasQuorum reports whether a member of the side has answered a linearizable read.
+func (s Side) HasQuorum() bool {
+	return slices.ContainsFunc(s, func(a *Answer) bool { return a.Quorum })
+}
+
+func (s Side) count(is func(*Answer) bool) (n int) {
+	for _, a := range s {
+		if is(a) {
+			n++
+		}
+	}
+	return n
+}
+
+// outweighs is positive if numbers speak for s, and negative if they speak for the other side.
+func (s Side) outweighs(other Side) int {
+	votes := func(a *Answer) bool { return !a.Learner }
+	reads := func(a *Answer) bool { return a.Quorum }
+	return cmp.Or(min(1, s.count(reads))-min(1, other.count(reads)), s.count(votes)-other.count(votes))
+}
+
+// Grouping is how the members of one cluster stand to each other.
+type Grouping struct {
+	// Sides begin with the one that numbers speak for. There is one side unless a difference is certain.
+	Sides []Side
+	// Differences include those that are not certain.
+	Differences []Difference
+
+	answers Side
+}
+
+// SidesOf returns the sides of the cluster that most members of a survey belong to.
+func SidesOf(v *View) Grouping {
+	id := v.Agreed().ClusterID
+	return SidesAmong(slices.DeleteFunc(v.Answering(), func(a *Answer) bool { return a.ClusterID != id }))
+}
+
+// SidesAmong returns the sides of some members of one cluster.
+func SidesAmong(answers []*Answer) Grouping {
+	c := Grouping{answers: answers, Differences: differences(answers)}
+	var contested, rest Side
+	for _, a := range answers {
+		if c.opposes(a, answers) {
+			contested = append(contested, a)
+		} else {
+			rest = append(rest, a)
+		}
+	}
+	if len(contested) == 0 {
+		c.Sides = []Side{rest}
+		return c
+	}
+	for _, a := range contested {
+		i := slices.IndexFunc(c.Sides, func(s Side) bool { return c.fits(a, s) })
+		if i < 0 {
+			c.Sides = append(c.Sides, Side{a})
+		} else {
+			c.Sides[i] = append(c.Sides[i], a)
+		}
+	}
+	// All masters must break a tie alike. A new member would get the leader's data.
+	leads := func(a *Answer) bool { return a.Leader == a.MemberID }
+	byID := func(a, b *Answer) int { return cmp.Compare(a.MemberID, b.MemberID) }
+	slices.SortFunc(c.Sides, func(a, b Side) int {
+		return cmp.Or(b.outweighs(a), b.count(leads)-a.count(leads),
+			byID(slices.MinFunc(a, byID), slices.MinFunc(b, byID)))
+	})
+	return c
+}
+
+// opposes reports whether a member certainly differs from one of some others.
+func (c Grouping) opposes(a *Answer, others Side) bool {
+	return slices.ContainsFunc(c.Differences, func(d Difference) bool {
+		return d.Certain && (d.A == a && slices.Contains(others, d.B) ||
+			d.B == a && slices.Contains(others, d.A))
+	})
+}
+
+// fits wants a common opponent too: members that could not be compared need not be alike.
+func (c Grouping) fits(a *Answer, s Side) bool {
+	isCommon := func(other *Answer) bool { return c.opposes(other, Side{a}) && c.opposes(other, s) }
+	return !c.opposes(a, s) && slices.ContainsFunc(c.answers, isCommon)
+}
+
+// IsSplit reports whether members certainly differ.
+func (c Grouping) IsSplit() bool { return len(c.Sides) > 1 }
+
+// IsTied reports whether numbers speak for no side.
+func (c Grouping) IsTied() bool { return c.IsSplit() && c.Sides[0].outweighs(c.Sides[1]) == 0 }
+
+// Speaker returns the side that backups follow: the first that does not contradict the stored history, or
+// else the first of all. The majority can be the side that has lost its data. contradicts may be slow, so it
+// is called only as far as needed.
+func (c Grouping) Speaker(contradicts func(Side) bool) Side {
+	if !c.IsSplit() {
+		return c.Sides[0]
+	}
+	return c.Sides[max(0, slices.IndexFunc(c.Sides, func(s Side) bool { return !contradicts(s) }))]
+}
+
+// A MemberState is what a member is to its cluster. The lower it is, the better the member can speak for it.
+type MemberState int
+
+// The states.
+const (
+	MemberSound    MemberState = iota
+	MemberUnknown              // it does not answer, or may be on any side
+	MemberCutOff               // others have a quorum, and it has none
+	MemberStuck                // likewise, and it still believes in a leader while it applies nothing
+	MemberDiverged             // it is not on the first side
+)
+
+// StateOf returns the state of a member.
+func (c Grouping) StateOf(id uint64) MemberState {
+	i := slices.IndexFunc(c.answers, func(a *Answer) bool { return a.MemberID == id })
+	if i < 0 {
+		return MemberUnknown
+	}
+	a := c.answers[i]
+	side := slices.IndexFunc(c.Sides, func(s Side) bool { return s.Has(id) })
+	switch {
+	case side > 0:
+		return MemberDiverged
+	case a.Quorum, a.Learner, a.AuthRefused, !c.answers.HasQuorum():
+	case c.standsStill(a):
+		return MemberStuck
+	default:
+		return MemberCutOff
+	}
+	if side < 0 || c.isOutvoted(a) {
+		return MemberUnknown
+	}
+	return MemberSound
+}
+
+// standsStill tells a hung disk from a partition, in which a member soon forgets its leader. The two answers
+// are as far apart as the read has waited in vain.
+func (c Grouping) standsStill(a *Answer) bool {
+	isFurther := func(b *Answer) bool { return b.Quorum && b.Applied > a.Applied }
+	return a.Leader != 0 && a.After.Leader == a.Leader && a.After.Applied == a.Applied &&
+		slices.ContainsFunc(c.answers, isFurther)
+}
+
+// isOutvoted reports whether a member seems to differ from most others, though that is not certain.
+func (c Grouping) isOutvoted(a *Answer) bool {
+	seemsOpposed := func(b *Answer) bool {
+		return slices.ContainsFunc(c.Differences, func(d Difference) bool {
+			return !d.Certain && (d.A == a && d.B == b || d.A == b && d.B == a)
+		})
+	}
+	return 2*c.answers.count(seemsOpposed) > len(c.answers)
+}
+
+// Suspects returns the members that numbers speak against. In a tie, those are all that differ.
+func (c Grouping) Suspects() (all Side) {
+	for _, a := range c.answers {
+		if c.StateOf(a.MemberID) == MemberDiverged || c.isOutvoted(a) {
+			all = append(all, a)
+		}
+	}
+	if len(all) > 0 && !c.IsTied() {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(c.answers), func(a *Answer) bool {
+		return !slices.ContainsFunc(c.Differences, func(d Difference) bool { return d.A == a || d.B == a })
+	})
+}

@@ -1,0 +1,129 @@
+package change
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership"
+)
+
+// withdrawTimeout bounds what is done after an interrupt.
+const withdrawTimeout = 30 * time.Second
+
+// Operation is an open plan on the machine of the operator.
+type Operation struct {
+	Plan   *plan.Plan
+	Basis  membership.Basis
+	Runner *plan.Runner
+	Site   *Site
+	Say    func(format string, a ...any)
+	// Joins means that this machine is the new member's.
+	Joins bool
+}
+
+// Here returns the party that this machine executes beside the operator's: that of a member which is added,
+// removed or updated here. "" if there is none.
+func (c *Operation) Here() string {
+	if c.Joins {
+		return c.Basis.Adds.Name
+	}
+	id := c.Basis.Removes
+	if c.Basis.Updates != nil {
+		id = c.Basis.Updates.ID
+	}
+	for _, s := range c.Basis.Members {
+		if c.Basis.Adds == nil && s.ID == id && c.Site.Host.Is(s) {
+			return membership.PartyOf(s)
+		}
+	}
+	return ""
+}
+
+// Invitations returns the commands that other machines must execute, each with the name of its machine.
+func (c *Operation) Invitations() []string {
+	var all []string
+	for _, party := range c.Plan.Parties() {
+		run := hint.F("{steward plan run %s --party %s}", c.Plan.ID, party).String()
+		switch adds := c.Basis.Adds; {
+		case party == membership.Operator, party == c.Here():
+		case adds == nil:
+			all = append(all, "on the machine of "+party+": "+run)
+		case party == adds.Name:
+			all = slices.Insert(all, 0,
+				hint.F("on the new machine (%s): {steward member join %s}", party, c.Plan.ID).String())
+		default:
+			all = append(all, "on the old machine, if it ever starts again: "+run)
+		}
+	}
+	return all
+}
+
+// Run executes the operator's party, and this machine's other one beside it. An addition that is interrupted
+// before the new member has started is rolled back, unless this machine is the new one: then it can resume.
+func (c *Operation) Run(ctx context.Context) error {
+	parties := []string{membership.Operator}
+	if party := c.Here(); party != "" {
+		parties = append(parties, party)
+	}
+	err := c.Runner.RunTogether(ctx, c.Plan, parties...)
+	if err != nil && ctx.Err() != nil && c.Basis.Adds != nil && !c.Joins {
+		return c.withdraw(context.WithoutCancel(ctx), err)
+	}
+	return err
+}
+
+// withdraw rolls an interrupted addition back, unless the new member has started or an old one is removed.
+func (c *Operation) withdraw(ctx context.Context, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
+	defer cancel()
+	back := hint.F("{steward plan rollback %s --party %s}", c.Plan.ID, membership.Operator)
+	next := hint.F("resume with: {steward plan run %s --party %s}; or undo it with: %s", c.Plan.ID,
+		membership.Operator, back)
+	st, err := c.Runner.State(ctx, c.Plan)
+	if err != nil {
+		c.Say("cannot read the plan (%v); %s", err, next)
+		return cause
+	}
+	if s := st.Steps[membership.ActionWaitStarted]; s != nil && s.Mark == plan.DoneOK {
+		c.Say("the new member has started and stays; %s", next)
+		return cause
+	}
+	if st.Steps[membership.ActionRemoveMember] != nil {
+		c.Say("a rollback would not bring the old member back; %s", next)
+		return cause
+	}
+	c.Say("interrupted before the new member started: rolling back")
+	half, stop := context.WithTimeout(ctx, withdrawTimeout/2)
+	_, err = c.Runner.Rollback(half, c.Plan, membership.Operator)
+	stop()
+	if err == nil {
+		c.Say("rolled back: the cluster is unchanged")
+		return cause
+	}
+	// The new machine must undo its own part, and may be gone. The learner must not stay for that.
+	if e := c.Site.Evict(ctx, c.Plan, c.Say); e != nil {
+		c.Say("the learner may still be a member (%v); try again: %s", e, back)
+		return errors.Join(cause, e)
+	}
+	c.Say("removed the learner; to undo the rest, on the new machine and here: %s",
+		hint.F("{steward plan rollback %s}", c.Plan.ID))
+	c.Say("if the new machine is permanently lost: %s",
+		hint.F("{%s --without %s --force REASON}", back, c.Basis.Adds.Name))
+	return cause
+}
+
+// RollsBack reports whether a plan is being rolled back while this machine executes one of its parties.
+func RollsBack(ctx context.Context, r *plan.Runner, p *plan.Plan, party string) bool {
+	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
+	defer cancel()
+	st, err := r.State(ctx, p)
+	if err != nil || st.Phase != plan.RollingBack {
+		return false
+	}
+	have := st.Parties[party]
+	return have != nil && have.Machine == r.Machine
+}
