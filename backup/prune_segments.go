@@ -2,13 +2,17 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -134,5 +138,81 @@ func (q *removalQueue) moveTo(ctx context.Context, r *repo.Repo, p *retention.Pr
 	}
 	q.ready = slices.Delete(q.ready, 0, n)
 	p.SegmentsLater = q.objects()
+	return nil
+}
+
+// leaveLocked takes the folds between two locked segments out of the queue, and counts them as locked. Under
+// a long Object Lock, most expired segments wait for weeks, and each prune would plan and probe all of them.
+// A member without a lock is removed when that of a neighbour ends.
+func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time) retention.SegmentsRemoved {
+	until := make([]time.Time, len(q.later))
+	lockOf := func(key string) (time.Time, bool) {
+		info, err := r.Store().Head(ctx, key) // after an error, the plan probes each member
+		return info.RetainUntil, err == nil && info.RetainUntil.After(now)
+	}
+	_ = point.Each(ctx, q.later, func(_ context.Context, i int, d retention.SegmentDecision) error {
+		if f := d.Segment.Fold; f != nil {
+			if _, locked := lockOf(f.After); !locked {
+				return nil
+			}
+			if end, locked := lockOf(f.Before); locked {
+				until[i] = end
+			}
+		}
+		return nil
+	})
+	var out retention.SegmentsRemoved
+	left := map[*object.Fold]bool{}
+	for i, d := range q.later {
+		if !until[i].IsZero() {
+			out.Locked, left[d.Segment.Fold] = out.Locked+repo.CountSegments(d.Segment), true
+		}
+		if until[i].After(out.LockedUntil) {
+			out.LockedUntil = until[i]
+		}
+	}
+	q.later = slices.DeleteFunc(q.later,
+		func(d retention.SegmentDecision) bool { return left[d.Segment.Fold] })
+	return out
+}
+
+// decideIndexes finds the indexes for whose revisions the policy keeps no segment. A stored plan cannot name
+// them, since released programs would refuse that plan.
+func (o *PruneOptions) decideIndexes(ctx context.Context, res *PruneResult, c *repo.Catalog) error {
+	timelines := slices.Clone(c.Recorded) // an earlier release may have pruned all segments of one
+	for _, d := range res.segments {
+		if !slices.Contains(timelines, d.Segment.Timeline) {
+			timelines = append(timelines, d.Segment.Timeline)
+		}
+	}
+	isNeeded := func(x object.Segment) bool {
+		isCovered := func(d retention.SegmentDecision) bool {
+			s := d.Segment
+			return d.Keep && s.Timeline == x.Timeline && s.First <= x.Last && x.First <= s.Last
+		}
+		// The segments of a later index can be missing from the catalog.
+		return x.Modified.After(c.Latest) || slices.ContainsFunc(res.segments, isCovered)
+	}
+	for _, t := range timelines {
+		all, err := changelog.ListIndexes(ctx, o.Repo, t)
+		if err != nil {
+			return err
+		}
+		res.indexes = append(res.indexes, slices.DeleteFunc(all, isNeeded)...)
+	}
+	return nil
+}
+
+// removeIndexes leaves locked ones to a later prune.
+func (o *PruneOptions) removeIndexes(ctx context.Context, spent []object.Segment) error {
+	for _, x := range spent {
+		until, err := retention.LockedUntil(ctx, o.Repo.Store(), x.Key, o.Now())
+		if err == nil && until.IsZero() {
+			err = o.Repo.Store().Delete(ctx, x.Key)
+		}
+		if err != nil && !errors.Is(err, store.Locked) {
+			return err
+		}
+	}
 	return nil
 }

@@ -3,8 +3,15 @@ package membership
 import (
 	"fmt"
 	"math"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
@@ -116,4 +123,169 @@ func alike(t *control.Template) string {
 		return fmt.Sprintf("; if it has none, like that of %s (static pod of %s)", t.Host, t.Image)
 	}
 	return fmt.Sprintf("; if it has none, like that of %s (%s)", t.Host, t.Kind)
+}
+
+// checkNewcomer checks the name and the URL of a member that is new beside all but one.
+func (o Origin) checkNewcomer(c *Cluster, n Newcomer, leaves ID) error {
+	if err := o.checkName(c, n.Name, leaves); err != nil {
+		return err
+	}
+	if err := o.checkPeerURL(c, n.PeerURL, leaves); err != nil {
+		return err
+	}
+	// Advice tries the addition that follows the update.
+	if update := c.leaveLoopback(); !update.IsZero() && !o.terse && !address.IsLoopback(n.PeerURL) {
+		m := c.Members[0]
+		return fail.Refused(fmt.Errorf("%s advertises only %s, which no other machine can reach", m.Short(),
+			strings.Join(m.PeerURLs, ",")), hint.F("first, on its machine and with its address: %s", update))
+	}
+	return nil
+}
+
+// leaveLoopback returns the command that lets other machines reach an only member with etcd's default
+// addresses. It is zero for any other cluster.
+func (c *Cluster) leaveLoopback() hint.Text {
+	if len(c.Members) != 1 {
+		return hint.Text{}
+	}
+	m := c.Members[0]
+	isRemote := func(u string) bool { return !address.IsLoopback(u) }
+	if len(m.PeerURLs) == 0 || slices.ContainsFunc(m.PeerURLs, isRemote) {
+		return hint.Text{}
+	}
+	atAddress := func(loopback string) string {
+		u, _ := url.Parse(loopback) // IsLoopback has parsed it
+		return u.Scheme + "://ADDRESS:" + u.Port()
+	}
+	args := []string{c.argument(m), atAddress(m.PeerURLs[0])}
+	if len(m.ClientURLs) > 0 && !slices.ContainsFunc(m.ClientURLs, isRemote) {
+		args = append(args, "--client-url", atAddress(m.ClientURLs[0]))
+	}
+	return hint.F("{steward member update %s}", args)
+}
+
+// checkName wants a valid name that no other member has.
+func (o Origin) checkName(c *Cluster, name string, leaves ID) error {
+	switch {
+	case name == "" || strings.ContainsAny(name, "=, \t\n/"):
+		return fail.New(fail.Usage, fmt.Errorf(
+			"%q is not a valid member name: it must not contain spaces, commas, slashes or equals signs",
+			name),
+			"use the machine's host name")
+	case name == Operator:
+		return fail.New(fail.Usage, fmt.Errorf("%q is reserved for the machine that makes a plan", name),
+			"use the new machine's host name")
+	}
+	for _, m := range c.Members {
+		if m.Name == name && m.ID != leaves {
+			return fail.Refused(fmt.Errorf("a member is named %s already: %s", name, m.Spec),
+				o.orLost(c, m, "choose another name"))
+		}
+	}
+	return nil
+}
+
+// parseURL wants a URL with scheme, host and port, at which others can reach a member.
+func parseURL(raw, kind, port string) (*url.URL, error) {
+	u, err := url.Parse(raw)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" ||
+		u.User != nil || u.RawQuery != "" || u.Hostname() == "" {
+		return nil, fail.New(fail.Usage, fmt.Errorf("%q is not a %s URL", raw, kind),
+			fmt.Sprintf("write https://ADDRESS:%s or http://ADDRESS:%[1]s", port))
+	}
+	if p, err := strconv.Atoi(u.Port()); err != nil || p < 1 || p > 65535 {
+		return nil, fail.New(fail.Usage, fmt.Errorf("the %s URL %s has no valid port", kind, raw),
+			"add the port, usually "+port)
+	}
+	if ip := net.ParseIP(u.Hostname()); ip != nil && ip.IsUnspecified() {
+		return nil, fail.New(fail.Usage, fmt.Errorf("the %s URL %s is the unspecified address", kind, raw),
+			"pass the address at which other machines reach the member")
+	}
+	return u, nil
+}
+
+// checkPeerURL wants a URL at which the others can reach a member, and which no other member has. `self` may
+// have it already.
+func (o Origin) checkPeerURL(c *Cluster, raw string, self ID) error {
+	u, err := parseURL(raw, "peer", "2380")
+	if err != nil {
+		return err
+	}
+	if err := c.sameScheme(u, raw, self); err != nil {
+		return err
+	}
+	found, err := address.Resolve(u.Hostname(), o.Lookup)
+	if err != nil {
+		return fail.New(fail.Usage, fmt.Errorf("the host of the peer URL %s: %w", raw, err),
+			"correct the name, or pass its address")
+	}
+	return o.urlTaken(c, u, found, raw, self)
+}
+
+// sameScheme wants the scheme of the others: a mixture exists only during a migration to TLS.
+func (c *Cluster) sameScheme(u *url.URL, raw string, self ID) error {
+	for _, m := range c.Members {
+		for _, p := range m.PeerURLs {
+			x, err := url.Parse(p)
+			if err != nil || m.ID == self {
+				continue
+			}
+			if x.Scheme != u.Scheme {
+				return fail.Refused(fmt.Errorf(
+					"the peer URL %s is %s, but the members use %s among themselves (%s)",
+					raw, u.Scheme, x.Scheme, m.Spec), "write it with "+x.Scheme+"://")
+			}
+			if address.IsLoopback(raw) && !address.IsLoopback(p) {
+				return fail.Refused(fmt.Errorf(
+					"the peer URL %s is a loopback address, which no other machine can reach",
+					raw), "pass the address at which the other members reach it")
+			}
+		}
+	}
+	return nil
+}
+
+const peerPort = "pass the port on which members talk to each other, usually 2380"
+
+// urlTaken refuses a peer URL or client URL of another member, however it is written.
+func (o Origin) urlTaken(c *Cluster, u *url.URL, found []string, raw string, self ID) error {
+	for _, m := range c.Members {
+		if m.ID == self {
+			if address.In(m.ClientURLs, raw) {
+				return fail.Refused(fmt.Errorf("%s is a client URL of %s", raw, m.Spec), peerPort)
+			}
+			continue
+		}
+		for i, s := range slices.Concat(m.PeerURLs, m.ClientURLs) {
+			x, err := url.Parse(s)
+			if err != nil || x.Port() != u.Port() {
+				continue
+			}
+			if !address.SameHost(x, u) {
+				theirs, err := address.Resolve(x.Hostname(), o.Lookup)
+				if err != nil || !slices.ContainsFunc(found,
+					func(a string) bool { return slices.Contains(theirs, a) }) {
+					continue
+				}
+			}
+			kind, safe := "client", hint.Plain(peerPort)
+			if i < len(m.PeerURLs) {
+				kind, safe = "peer", o.orLost(c, m, "give the new member an address of its own")
+			}
+			return fail.Refused(fmt.Errorf("%s is a %s URL of %s already", raw, kind, m.Spec), safe)
+		}
+	}
+	return nil
+}
+
+// orLost returns the hint for a name or URL that a member has: one that does not answer may be the one to
+// replace.
+func (o Origin) orLost(c *Cluster, m Member, otherwise string) hint.Text {
+	if o.terse || m.Answer != nil {
+		return hint.Plain(otherwise)
+	}
+	if way := o.advice(c).lost(uint64(m.ID)); !way.IsZero() {
+		return hint.F("if that member is permanently lost: %s", way)
+	}
+	return hint.Plain(otherwise)
 }

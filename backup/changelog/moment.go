@@ -205,3 +205,191 @@ func SegmentsNear(segs []object.Segment, at time.Time, near int) []object.Segmen
 	object.SortSegments(out)
 	return out
 }
+
+// Revisions only grow, so a date that goes back proves a wrong clock. It does not say on which side.
+
+// A date is that of a segment or a mark. stored is when the store received the segment; zero for a mark.
+type date struct{ time, stored time.Time }
+
+// uploadWithin is how far a segment's date and the store's differ if both clocks are right, and it was stored
+// at once.
+const uploadWithin = 30 * time.Second
+
+func (d date) agreesWithStore() bool { return d.stored.Sub(d.time).Abs() <= uploadWithin }
+
+func (d date) isFarBehindStore() bool { return d.stored.Sub(d.time) > object.SkewMax }
+
+func (d date) precedes(o date) bool { return o.time.Sub(d.time) > TimePrecision }
+
+// wellDated returns the indexes of those dates, which are in the order of their revisions, that count for a
+// time. Where they go back, the side that agrees with the store's clock counts. Without that evidence, a few
+// dates yield to many if the clock has recovered, unless they have the time themselves. Otherwise neither
+// side counts.
+func wellDated(all []date, at time.Time) (kept []int) {
+	for i := 0; i < len(all); {
+		if len(kept) == 0 || !all[i].precedes(all[kept[len(kept)-1]]) {
+			kept, i = append(kept, i), i+1
+			continue
+		}
+		last, first := all[kept[len(kept)-1]], all[i]
+		from, end := len(kept), i // kept[from:] contradicts all[i:end]
+		for from > 0 && first.precedes(all[kept[from-1]]) {
+			from--
+		}
+		for end < len(all) && all[end].precedes(last) {
+			end++
+		}
+		lack := func(a, b date) bool { return at.Before(a.time) || at.After(b.time) }
+		switch earlier, later := len(kept)-from, end-i; {
+		case last.agreesWithStore() && !first.agreesWithStore():
+			for i = end; i < len(all) && all[i].isFarBehindStore(); { // the clock may still be behind
+				i++
+			}
+		case first.agreesWithStore() && !last.agreesWithStore():
+			kept = kept[:from]
+		case 2*later <= earlier && end < len(all) && lack(first, all[end-1]):
+			i = end
+		case 2*earlier <= later && from > 0 && lack(all[kept[from]], last):
+			kept = kept[:from]
+		default:
+			kept, i = kept[:from], end
+		}
+	}
+	return kept
+}
+
+// WellDated returns the segments whose names and marks count for a time. segs are sorted, and each adds a
+// revision, as those of PreferOldest do. If it leaves any out, the result is right only without folds.
+func WellDated(segs []object.Segment, at time.Time) (kept []object.Segment) {
+	for _, line := range groupBy(segs, func(s object.Segment) object.Timeline { return s.Timeline }) {
+		line = slices.DeleteFunc(line, func(s object.Segment) bool { return !s.Time().Equal(s.ID.Time()) })
+		var dates []date
+		var of []int // the index in line of each date
+		for i, s := range line {
+			if s.Fold != nil {
+				dates, of = append(dates, date{s.Fold.FirstID.Time(), s.Modified}), append(of, i)
+			}
+			dates, of = append(dates, date{s.ID.Time(), s.Modified}), append(of, i)
+		}
+		counted := wellDated(dates, at)
+		for n, i := range counted {
+			if s := line[of[i]]; s.Fold == nil || n > 0 && of[counted[n-1]] == of[i] {
+				kept = append(kept, s)
+			}
+		}
+	}
+	object.SortSegments(kept)
+	return kept
+}
+
+// credible returns the marks of one timeline that count for a time. A clock can also jump within a segment,
+// and a snapshot or a recorder's mark yields to the log.
+func credible(marks []Mark, at time.Time) (kept []Mark) {
+	var timed, beside []Mark
+	for _, m := range marks {
+		switch {
+		case m.Kind == MarkClosed:
+			kept = append(kept, m)
+		case m.isOfLog():
+			timed = append(timed, m)
+		default:
+			beside = append(beside, m)
+		}
+	}
+	slices.SortFunc(timed, func(a, b Mark) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
+	})
+	var dates []date
+	for _, m := range timed {
+		dates = append(dates, date{time: m.Time})
+	}
+	for _, i := range wellDated(dates, at) {
+		kept = append(kept, timed[i])
+	}
+	return append(kept, slices.DeleteFunc(beside, func(m Mark) bool {
+		return slices.ContainsFunc(kept, func(k Mark) bool {
+			return k.Revision < m.Revision && k.Kind != MarkClosed && k.Time.Sub(m.Time) > TimePrecision ||
+				k.Revision > m.Revision && m.Time.Sub(k.Time) > TimePrecision
+		})
+	})...)
+}
+
+// isLogged reports whether a timeline's change log has begun at a moment. Before, snapshots are all there is.
+func isLogged(marks []Mark, m Moment) bool {
+	return slices.ContainsFunc(marks, func(k Mark) bool { return k.isOfLog() && k.Revision <= m.Revision })
+}
+
+// isDated reports whether the marks of a timeline show that a moment's revision was the newest at a time.
+func isDated(marks []Mark, m Moment, at time.Time) bool {
+	var last time.Time // at which it was
+	for _, k := range marks {
+		if k.Revision == m.Revision && k.WasNewest() && k.Time.After(last) {
+			last = k.Time
+		}
+	}
+	return at.Sub(last) <= TimePrecision || slices.ContainsFunc(marks, func(k Mark) bool {
+		return k.Kind == MarkNoted && k.Revision > m.Revision && k.Time.Sub(last) <= notedWithin
+	})
+}
+
+// UndatedError refuses a time around which the changes have no trustworthy date. Its exit code is
+// fail.Unsafe. To continue, name a revision instead.
+type UndatedError struct {
+	At       time.Time
+	Timeline object.Timeline
+	// Before had been written by that time, and After has all that may have been. Both are restore points.
+	Before, After object.Revision
+	// Gap means that the revisions between them are not all restore points.
+	Gap bool
+}
+
+func (e *UndatedError) Error() string {
+	why := "has no certain revision: no recorder dated the changes around it, or its clock was wrong"
+	if e.Gap {
+		why = "lies in a gap: nothing was recorded then"
+	}
+	return fmt.Sprintf("%s %s; it is between revisions %d and %d", stamp(e.At), why, e.Before, e.After)
+}
+
+// Changes returns the command that shows what has changed between the two revisions.
+func (e *UndatedError) Changes() hint.Text {
+	if e.Gap {
+		return hint.F("{steward keys diff --keys-only --from-timeline %s --from-revision %d --timeline %[1]s --to-revision %[3]d}",
+			e.Timeline.String(), e.Before, e.After)
+	}
+	return hint.F("{steward keys history --prefix --keys-only --timeline %s --from-revision %d --to-revision %d}",
+		e.Timeline.String(), e.Before+1, e.After)
+}
+
+// nextDated returns the first revision after a moment that a mark shows as the newest.
+func nextDated(marks []Mark, m Moment) object.Revision {
+	first := Mark{Revision: object.RevisionMax, Kind: MarkSampled}
+	for _, k := range marks {
+		if k.Revision > m.Revision && k.Revision < first.Revision && k.WasNewest() {
+			first = k
+		}
+	}
+	next := first.Revision
+	for _, k := range marks { // a catch-up can have several MarkNoted marks
+		if first.Kind == MarkNoted && k.Kind == MarkNoted && k.Time.Sub(first.Time) <= TimePrecision {
+			next = max(next, k.Revision)
+		}
+	}
+	return next
+}
+
+// undated refuses a time that follows the mark of a moment. It returns nil if no later revision is stored.
+func undated(ws []Window, marks []Mark, m Moment, at time.Time) error {
+	next := nextDated(marks, m)
+	e := &UndatedError{At: at, Timeline: m.Timeline, Before: m.Revision}
+	for _, w := range ws { // in order
+		if w.Timeline == m.Timeline && w.To >= m.Revision && e.After < next {
+			e.After, e.Gap = max(w.From, min(w.To, next)), w.From > m.Revision
+		}
+	}
+	if e.After == e.Before {
+		return nil
+	}
+	return fail.Refused(e, hint.F("name revision %d or %d instead of the time; to see the changes between them: %s",
+		e.Before, e.After, e.Changes()))
+}

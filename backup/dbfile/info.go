@@ -190,3 +190,96 @@ func (t *tree) readSmall(info *Info) error {
 	slices.Sort(info.Alarms)
 	return nil
 }
+
+// Current visits the newest record of each key that exists at a revision, in the order of their revisions.
+// The file must not be compacted beyond it. Key and record are valid until Close.
+func (f *File) Current(ctx context.Context, at revision.Revision,
+	visit func(key []byte, r revision.Record) error,
+) error {
+	return f.read("keys", func() error {
+		keys, err := f.tree.keys()
+		if err != nil {
+			return err
+		}
+		old, err := f.superseded(ctx, keys, at)
+		if err != nil {
+			return err
+		}
+		left := old.records
+		return f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
+			if left--; left < 0 {
+				return errStop
+			}
+			if r.Tombstone || old.has(left) {
+				return nil
+			}
+			key, err := r.Key()
+			if err != nil || len(key) == 0 { // the record of a revision bump
+				return err
+			}
+			return visit(key, r.Record)
+		})
+	})
+}
+
+// Settings visits the elements of the buckets for leases, authentication, alarms and members. Key and value
+// are valid until Close.
+func (f *File) Settings(visit func(bucket string, key, value []byte)) error {
+	return f.read("settings", func() error {
+		for _, name := range besidesKeys {
+			err := f.tree.walkNamed(name, func(key, value []byte) error {
+				visit(name, key, value)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// FirstRecords visits the CRC-32C of each revision's first record, oldest first, until visit returns false.
+// It reports records without a key, which a revision bump leaves. Revisions whose first record was compacted
+// are left out. It also works on an outline.
+func FirstRecords(ctx context.Context, h History,
+	visit func(_ revision.Revision, sum uint32, keyless bool) bool,
+) error {
+	f, ok := h.(*File)
+	if !ok {
+		return fmt.Errorf("read checksums: %T is not a db file", h)
+	}
+	return f.read("checksums", func() error {
+		keys, err := f.tree.keys()
+		if err != nil {
+			return err
+		}
+		seed := f.tree.keySeed()
+		return f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
+			if r.Sub != 0 {
+				return nil
+			}
+			_, named, err := r.hashKey(seed)
+			if err == nil && !visit(r.Revision, r.updateCRC(0), !named) {
+				return errStop
+			}
+			return err
+		})
+	})
+}
+
+// KeysAt returns the number of keys at a revision that is not compacted. It also works on an outline.
+func KeysAt(ctx context.Context, h History, at revision.Revision) (keys int64, err error) {
+	f, ok := h.(*File)
+	if !ok {
+		return 0, fmt.Errorf("count keys: %T is not a db file", h)
+	}
+	err = f.read("keys", func() error {
+		counted, err := f.beginHistory(ctx, at, 0)
+		if err == nil {
+			keys = counted.keys
+		}
+		return err
+	})
+	return keys, err
+}

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	bolt "go.etcd.io/bbolt"
+
+	"etcd-steward/backup/revision"
 )
 
 // Update runs fn in one transaction on the db file at path, and does not make the result durable. It costs a
@@ -80,4 +82,19 @@ func newHeader(id uint64, flags uint16, length int64) []byte {
 	order.PutUint64(b, id)
 	order.PutUint16(b[8:], flags)
 	return b
+}
+
+// Bump adds an empty record at a new revision and schedules a compaction there, as etcdutl does. etcd runs it
+// when it starts, and then tells every watcher of an earlier revision to read again.
+func Bump(tx *bolt.Tx, to revision.Revision) error {
+	at := revision.Record{Revision: to}.AppendKey(nil)
+	return errors.Join(
+		tx.Bucket(keyBucket).Put(at, []byte{}),
+		tx.Bucket(metaBucket).Put(scheduledCompact, at),
+	)
+}
+
+// BumpFile is Bump for the db file at path.
+func BumpFile(path string, to revision.Revision) error {
+	return Update(path, func(tx *bolt.Tx) error { return Bump(tx, to) })
 }

@@ -1,15 +1,20 @@
 package kit
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"os"
 	"path"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -320,4 +325,91 @@ func (c *collector) addEntry(name string, st fs.FileInfo, e Entry) bool {
 		c.addEntry(above, st, Entry{})
 	}
 	return true
+}
+
+// ownerNames are the users and groups of a machine, by number.
+type ownerNames struct{ users, groups map[string]string }
+
+func readOwnerNames(t conf.Tree) ownerNames {
+	read := func(file string) map[string]string {
+		all := map[string]string{"0": "root"}
+		text, _ := t.Read(file)
+		for line := range strings.Lines(string(text)) {
+			if f := strings.Split(line, ":"); len(f) > 3 && all[f[2]] == "" {
+				all[f[2]] = f[0]
+			}
+		}
+		return all
+	}
+	return ownerNames{users: read("/etc/passwd"), groups: read("/etc/group")}
+}
+
+// of returns the owner and the group of a file: numbers if they have no name.
+func (n ownerNames) of(st fs.FileInfo) (owner, group string) {
+	sys, ok := st.Sys().(*syscall.Stat_t)
+	if !ok {
+		return "root", "root"
+	}
+	name := func(all map[string]string, id uint32) string {
+		number := strconv.FormatUint(uint64(id), 10)
+		if name := all[number]; ownerForm.MatchString(name) {
+			return name
+		}
+		return number
+	}
+	return name(n.users, sys.Uid), name(n.groups, sys.Gid)
+}
+
+// isTrusted reports whether a file belongs to root, or to the user of this process.
+func isTrusted(st fs.FileInfo) bool {
+	sys, ok := st.Sys().(*syscall.Stat_t)
+	return ok && (sys.Uid == 0 || int(sys.Uid) == os.Geteuid())
+}
+
+// urlsDir has the daemon's URLs in a kit, wherever the machine has them. It is no place that a kit can
+// change, so no release writes them with the other files.
+const urlsDir = "/etc/steward/credentials/"
+
+// Limits of the credentials with URLs.
+const (
+	maxURLFiles = 32
+	maxURLFile  = 16 << 10
+)
+
+var urlsName = regexp.MustCompile(`^(notify-urls|ping-url(\.[a-zA-Z0-9][a-zA-Z0-9._-]{0,62})?)$`)
+
+// addURLs adds the files of Options.URLs under the names of their credentials.
+func (c *collector) addURLs() {
+	for i, name := range slices.Sorted(maps.Keys(c.options.URLs)) {
+		file, as := c.options.URLs[name], urlsDir+name
+		if file == "" {
+			c.missing[as] = "systemd keeps it encrypted"
+			continue
+		}
+		switch text, err := c.Read(file); {
+		case conf.IsMissing(err), err == nil && len(bytes.TrimSpace(text)) == 0:
+		case err != nil: // the rest of the kit matters more
+			c.missing[file] = "cannot be read"
+		case len(text) > maxURLFile || i >= maxURLFiles || !urlsName.MatchString(name):
+			c.missing[file] = "too large, or too many files with URLs"
+		default:
+			c.entries[as] = Entry{Path: as, Mode: 0o600, Owner: "root", Group: "root", Data: text}
+		}
+	}
+}
+
+// TakeURLs removes the notification and ping URLs from a kit, and returns them by the name of their
+// credential. A kit thus chooses among a few names, and never a path, an owner or a mode.
+func (k *Kit) TakeURLs() map[string][]byte {
+	urls := map[string][]byte{}
+	k.Entries = slices.DeleteFunc(k.Entries, func(e Entry) bool {
+		dir, name := path.Split(e.Path)
+		isTaken := dir == urlsDir && urlsName.MatchString(name) && e.Mode.IsRegular() &&
+			len(bytes.TrimSpace(e.Data)) > 0 && len(e.Data) <= maxURLFile && len(urls) < maxURLFiles
+		if isTaken {
+			urls[name] = e.Data
+		}
+		return isTaken
+	})
+	return urls
 }

@@ -8,10 +8,15 @@ import (
 	"time"
 
 	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // byTime resolves a time to the last revision at or before it.
@@ -187,4 +192,106 @@ func (l *locator) preferred() (all []object.Segment) {
 func (l *locator) leaveOut(bad map[string]error) {
 	l.catalog = l.catalog.WithoutSegments(func(s object.Segment) bool { return bad[s.Key] != nil })
 	l.windows = changelog.Windows(l.snaps, l.catalog.Segments)
+}
+
+// coverMoment is cover for a time. Users, roles and alarms change without a revision, so a snapshot from
+// after that time is the last resort, even if it has the very revision.
+func (l *locator) coverMoment(ctx context.Context, m changelog.Moment) (*Located, error) {
+	nearest, err := l.cover(ctx, m.Timeline, m.Revision)
+	if err != nil || !nearest.Snapshot.ID.Time().After(l.point.Time) {
+		return nearest, err
+	}
+	all := l.snaps
+	earlier := slices.DeleteFunc(slices.Clone(all),
+		func(s changelog.Snapshot) bool { return s.ID.Time().After(l.point.Time) })
+	if !l.servesMoment(ctx, earlier, m) {
+		nearest.Notes = append(nearest.Notes, fmt.Sprintf(
+			"no earlier backup leads to that time: users and roles are those of %s",
+			term.Time(nearest.Snapshot.ID.Time())))
+		return nearest, nil
+	}
+	l.snaps = earlier
+	out, err := l.cover(ctx, m.Timeline, m.Revision)
+	l.snaps = all
+	if err != nil {
+		return nil, err
+	}
+	out.snaps = all // for the hints after damage
+	return out, nil
+}
+
+// servesMoment reports whether the snapshots lead to a moment without anything that failed a verification.
+// Results that cannot be read count as none: the objects are checked when they are used.
+func (l *locator) servesMoment(ctx context.Context, snaps []changelog.Snapshot, m changelog.Moment) bool {
+	p, err := changelog.Cover(snaps, l.catalog.Segments, m.Timeline, m.Revision)
+	if err != nil {
+		return false
+	}
+	check, checked, _ := l.repo.Marks().Verification(ctx, p.Snapshot.ID)
+	ranges, _ := l.repo.Marks().VerifiedRanges(ctx, m.Timeline)
+	return (!checked || check.OK) && !slices.ContainsFunc(ranges, func(r coord.VerifiedRange) bool {
+		return !r.OK && r.Last > p.Snapshot.Revision && r.First <= m.Revision
+	})
+}
+
+// ErrNotYet is wrapped in the refusal of a time that a recorder is about to cover.
+var ErrNotYet = errors.New("a recorder can take a minute to confirm that nothing has changed")
+
+// explainRecent adds ErrNotYet if the time follows everything known, and a recorder seems to be at work.
+func (l *locator) explainRecent(known []changelog.Mark, refusal error) error {
+	follows := func(m changelog.Mark) bool { return m.WasNewest() && !m.Time.Before(l.point.Time) }
+	// The marks lack the segments of a timeline that has no snapshot yet.
+	signs := append(closingTimes(l.catalog.Segments), known...)
+	atWork := func(m coord.Recorded) bool {
+		return m.Ended == "" && l.Now.Sub(lastSeen(m, signs)) < timeline.LiveGrace &&
+			(l.point.Timeline == m.Timeline || l.point.Timeline == object.Timeline{})
+	}
+	_, isUndated := errors.AsType[*changelog.UndatedError](refusal)
+	if isUndated || slices.ContainsFunc(known, follows) || !slices.ContainsFunc(l.recorded, atWork) {
+		return refusal
+	}
+	return fail.Refused(fmt.Errorf("%w; %w", refusal, ErrNotYet),
+		hint.F("%s; or wait a minute, and pass the time %s", fail.AdviceOf(refusal), formatTime(l.point.Time)))
+}
+
+func closingTimes(segs []object.Segment) (all []changelog.Mark) {
+	for _, s := range segs {
+		all = append(all, changelog.Mark{Timeline: s.Timeline, Time: s.Time()})
+	}
+	return all
+}
+
+// lastSeen returns the latest time on a mark's timeline. The first mark of a recorder may have none.
+func lastSeen(of coord.Recorded, known []changelog.Mark) time.Time {
+	at := of.Time
+	for _, m := range known {
+		if m.Timeline == of.Timeline && m.Time.After(at) {
+			at = m.Time
+		}
+	}
+	return at
+}
+
+// MayBeEarlier reports whether later changes may have come before AsOf, which is then only an upper bound.
+func (l *Located) MayBeEarlier() bool { return l.At.IsZero() && l.Revision < l.Top }
+
+// date returns AsOf, from names and marks alone.
+func (l *Located) date(p Point, recorded []coord.Recorded) time.Time {
+	if timeline.IsImport(l.Snapshot) && l.Revision <= l.Snapshot.Database.Revision {
+		return time.Time{}
+	}
+	at := l.At
+	if at.IsZero() {
+		at = seenAt(l.Snapshot)
+		i := slices.IndexFunc(l.segments, func(s object.Segment) bool { return s.Holds(l.Revision) })
+		if i >= 0 {
+			at = l.segments[i].Time()
+		}
+	}
+	for _, m := range recorded {
+		if p.isNewest() && m.Timeline == l.Timeline && m.Through == l.Revision && m.Time.After(at) {
+			at = m.Time
+		}
+	}
+	return at
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/probe"
 )
 
@@ -162,4 +165,108 @@ func (m *member) holds(ctx context.Context, rev object.Revision) (bool, error) {
 		return false, fmt.Errorf("ask %s for revision %d: %w", m.Endpoint, rev, err)
 	}
 	return true, nil
+}
+
+// listMembers returns the members that have started, as a quorum confirms them.
+func (m *member) listMembers(ctx context.Context) (all []timeline.Member, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	list, err := m.cli.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s for the members: %w", m.Endpoint, err)
+	}
+	for _, listed := range list.Members {
+		if listed.Name != "" && len(listed.PeerURLs) > 0 {
+			all = append(all, timeline.Member{ID: fmt.Sprintf("%016x", listed.ID), ClusterMember: object.ClusterMember{
+				Name: listed.Name, PeerURLs: listed.PeerURLs, ClientURLs: listed.ClientURLs,
+			}})
+		}
+	}
+	return all, nil
+}
+
+// noteMembers stores the members unless they are the known ones, and returns those that the store has then.
+func (l *openLog) noteMembers(ctx context.Context, m *member, t object.Timeline, known []timeline.Member,
+) []timeline.Member {
+	members, err := m.listMembers(ctx)
+	if err != nil || timeline.SameMembers(members, known) {
+		return known
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
+	defer cancel()
+	rev, _, err := m.newest(ctx)
+	if err == nil {
+		err = timeline.NoteMembers(ctx, l.o.Repo, t, rev, members)
+	}
+	if err != nil && !errors.Is(err, store.Denied) { // a refusal would only be repeated
+		l.o.Log.Debug("members not stored", "error", err)
+		return known
+	}
+	return members
+}
+
+// recordMembers stores each change of the members, which a watch does not show.
+func (s *session) recordMembers(ctx context.Context) {
+	var known []timeline.Member
+	for range ticks(ctx, s.r.o.Progress) {
+		s.r.mu.Lock()
+		t := s.r.known.timeline
+		continues := !s.r.known.away && s.r.tail.check.Revision == 0
+		s.r.mu.Unlock()
+		if continues {
+			known = s.r.noteMembers(ctx, s.m, t, known)
+		}
+	}
+}
+
+// watchBug is a bug of etcd's watch that loses, repeats or reorders events, and the release that fixed it
+// (etcd CHANGELOG-3.4 to 3.6).
+type watchBug struct {
+	minor, fixed int // 3.minor before 3.minor.fixed
+	what         string
+}
+
+const (
+	earlyProgress  = "progress before its events (#15515)"
+	lostEvents     = "events lost after a compaction (#17612)"
+	lostTombstones = "deletions lost at a compaction's revision (#19249)"
+	oldEvents      = "old events from a future revision (#20286)"
+	untested       = "older than any version that the change log was tested with"
+)
+
+var watchBugs = []watchBug{
+	{4, 25, earlyProgress},
+	{4, 31, lostEvents},
+	{4, 36, lostTombstones},
+	{4, 38, oldEvents},
+	{5, 8, earlyProgress},
+	{5, 13, lostEvents},
+	{5, 18, lostTombstones},
+	{5, 22, oldEvents},
+	{6, 2, oldEvents},
+}
+
+// watchBugsOf returns how a server's version is known to lose watch events, or "". What cannot be parsed as a
+// version is not judged.
+func watchBugsOf(version string) string {
+	var minor, patch int
+	if n, _ := fmt.Sscanf(version, "3.%d.%d", &minor, &patch); n != 2 {
+		return ""
+	}
+	if minor < 4 {
+		return untested
+	}
+	var why []string
+	for _, b := range watchBugs {
+		if b.minor == minor && patch < b.fixed {
+			why = append(why, b.what)
+		}
+	}
+	return strings.Join(why, "; ")
+}
+
+// trustProgress reports whether a server's progress notifications come after the events that they refer to.
+func trustProgress(version string) bool {
+	why := watchBugsOf(version)
+	return why != untested && !strings.Contains(why, earlyProgress)
 }

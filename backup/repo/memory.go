@@ -1,10 +1,17 @@
 package repo
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/rootdir"
 )
 
 // memoryListMax bounds each list of a Memory. The newest backups stay.
@@ -80,4 +87,37 @@ func (s MemoryState) has(id object.SnapshotID) bool { return slices.Contains(s.B
 
 func newestRemembered(ids []object.SnapshotID) []object.SnapshotID {
 	return slices.Clone(ids[max(0, len(ids)-memoryListMax):])
+}
+
+const (
+	memoryKind    = "remembered"
+	memoryFormat  = 1
+	memoryFileMax = 64 << 10
+)
+
+// LoadMemory reads a memory. It is zero if the file does not exist, and after an error.
+func LoadMemory(path string) (m Memory, _ error) {
+	doc, err := rootdir.ReadFile(path, memoryFileMax)
+	if err == nil {
+		err = object.Unseal(memoryKind, memoryFormat, doc, &m)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Memory{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	return m, nil
+}
+
+// Save writes the memory unless the file has it already: the disk may be etcd's.
+func (m Memory) Save(path string) error {
+	doc, err := object.Seal(memoryKind, memoryFormat, m)
+	if err != nil {
+		return err
+	}
+	if old, _ := rootdir.ReadFile(path, memoryFileMax); bytes.Equal(old, doc) {
+		return nil
+	}
+	if err := rootdir.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Write(path, doc, 0o600)
 }

@@ -1,9 +1,14 @@
 package snapshot
 
 import (
+	"context"
 	"fmt"
+	"os"
+	"sync"
+	"time"
 
 	"github.com/dustin/go-humanize"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
@@ -59,3 +64,71 @@ func diskFull(dir string, has int64) error {
 }
 
 func bytesOf(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
+
+// While a member sends a snapshot, it cannot reuse the pages that the snapshot needs, so every write may grow
+// its database. A limit on the disk therefore holds only while it costs the member little.
+const (
+	growthMax  = 64 << 20
+	growthPoll = 500 * time.Millisecond
+)
+
+// sizeAllowed returns the size of the database at which the limit is lifted. A quota of 0 is unknown, as
+// before etcd 3.6.
+func sizeAllowed(size, quota int64) int64 {
+	if quota <= 0 {
+		return size + growthMax
+	}
+	return size + min(growthMax, max(0, quota-size)/4)
+}
+
+// limitDisk returns what the spool's files call after each write, and a function that ends the watch over the
+// member.
+func (t *transfer) limitDisk(ctx context.Context) (wrote func(*os.File, int), stop func()) {
+	if !disk.HasWriteLimit(ctx) {
+		return func(*os.File, int) {}, func() {}
+	}
+	limited, lift := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer lift()
+		if why := t.awaitGrowth(limited); limited.Err() == nil && t.options.LimitLifted != nil {
+			t.options.LimitLifted(why)
+		}
+	})
+	return func(f *os.File, n int) { t.awaitDisk(limited, f, n) }, func() {
+		lift()
+		watching.Wait()
+	}
+}
+
+// awaitDisk waits for the limit in short steps, so that the watchdog sees no stall.
+func (t *transfer) awaitDisk(ctx context.Context, f *os.File, n int) {
+	for ; n > 0 && ctx.Err() == nil; n -= disk.WriteLimitStep {
+		disk.Wrote(ctx, f, int64(min(n, disk.WriteLimitStep)))
+		t.dog.postpone()
+	}
+}
+
+// awaitGrowth returns why the stream must no longer be slowed. It also returns when ctx ends.
+func (t *transfer) awaitGrowth(ctx context.Context) (why string) {
+	size := t.before.GetDbSize()
+	allowed := sizeAllowed(size, t.before.GetDbSizeQuota())
+	tick := time.NewTicker(growthPoll)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ""
+		case <-tick.C:
+		}
+		asking, cancel := context.WithTimeout(ctx, t.access.Bound())
+		now, err := pb.NewMaintenanceClient(t.conn).Status(asking, &pb.StatusRequest{})
+		cancel()
+		if err != nil {
+			return "the member does not report the size of its database"
+		}
+		if now.GetDbSize() > allowed {
+			return fmt.Sprintf("the member's database has grown by %s", bytesOf(now.GetDbSize()-size))
+		}
+	}
+}

@@ -9,8 +9,14 @@ import (
 	"errors"
 	"fmt"
 	mrand "math/rand/v2"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 
 	"etcd-steward/internal/wait"
 )
@@ -174,4 +180,102 @@ func probeSwap(ctx context.Context, s Store, key string) (answer, error) {
 		}
 	}
 	return unknown, nil
+}
+
+// ProbePaging tests a listing of several pages, which a new repository would need only after hours. It puts
+// three small objects whose keys begin with key, and leaves them, since another host may be listing them.
+func ProbePaging(ctx context.Context, s Store, key string) error {
+	inner, prefix := innermost(s, key+".page")
+	bucket, ok := inner.(pager)
+	if !ok {
+		return nil
+	}
+	for _, n := range []string{"1", "2", "3"} {
+		if _, err := probePut(ctx, s, key+".page"+n, PutOptions{}); err != nil {
+			return err
+		}
+	}
+	want, got := []string{prefix + "2", prefix + "3"}, []string(nil)
+	q := pageQuery{prefix: prefix, after: prefix + "1", size: 1}
+	for range len(want) + 2 { // a server may ignore StartAfter, and end with an empty page
+		page, err := bucket.page(ctx, q)
+		if err != nil {
+			return fmt.Errorf("list in several pages: %w", err)
+		}
+		for _, info := range page.infos {
+			got = append(got, info.Key)
+		}
+		if q.token = page.next; q.token == "" {
+			break
+		}
+	}
+	if q.token != "" || !slices.Equal(got, want) {
+		err := errors.New("a listing of several pages loses or repeats objects")
+		return &Error{Op: "list", Key: prefix, Kind: Unsupported, Err: err}
+	}
+	return nil
+}
+
+// probe checks what goes beyond the interface Store.
+func (s *s3Store) probe(ctx context.Context, key string, caps *Capabilities) error {
+	caps.ConfiguredLock = s.opts.ObjectLock.String()
+	var err error
+	if caps.ExclusiveParts, err = s.probeParts(ctx, key); err != nil {
+		return err
+	}
+	versioning, err := request(ctx, s, "probe", "", s.client.GetBucketVersioning,
+		&s3.GetBucketVersioningInput{Bucket: &s.bucket})
+	if err == nil {
+		caps.Versioning = yesIf(versioning.Status == types.BucketVersioningStatusEnabled)
+	}
+	caps.ObjectLock, caps.DefaultLock = s.probeLock(ctx)
+	if ctx.Err() != nil {
+		return interrupted(ctx, "probe", key)
+	}
+	if caps.ConfiguredLock != "" && caps.ObjectLock == No {
+		err := fmt.Errorf("object lock %s is configured, but bucket %s cannot lock objects",
+			caps.ConfiguredLock, s.bucket)
+		return &Error{Op: "probe", Kind: Unsupported, Err: err}
+	}
+	return nil
+}
+
+// probeParts tries an exclusive create in parts of the object that exists. Some servers support If-None-Match
+// only for PutObject.
+func (s *s3Store) probeParts(ctx context.Context, key string) (answer, error) {
+	rest := newVerifiedReader(ctx, key, Source{Reader: bytes.NewReader(nil), Size: Unknown})
+	p := &put{s: s, probing: true}
+	p.write = write{objects: s, key: key, opts: PutOptions{IfAbsent: true}, id: rand.Text(), body: rest}
+	_, err := p.upload(ctx, []byte("etcd-steward tests what this store supports\n"))
+	switch k := KindOf(err); k {
+	case Exists:
+		return Yes, nil
+	case "", Unsupported:
+		return No, nil
+	case Denied, Invalid, NotFound:
+		return unknown, nil
+	}
+	return unknown, err
+}
+
+func (s *s3Store) probeLock(ctx context.Context) (answer, string) {
+	out, err := request(ctx, s, "probe", "", s.client.GetObjectLockConfiguration,
+		&s3.GetObjectLockConfigurationInput{Bucket: &s.bucket})
+	if api, ok := errors.AsType[smithy.APIError](err); ok &&
+		api.ErrorCode() == "ObjectLockConfigurationNotFoundError" {
+		return No, ""
+	}
+	if err != nil {
+		return unknown, ""
+	}
+	c := out.ObjectLockConfiguration
+	if c == nil || c.ObjectLockEnabled != types.ObjectLockEnabledEnabled {
+		return No, ""
+	}
+	if c.Rule == nil || c.Rule.DefaultRetention == nil {
+		return Yes, ""
+	}
+	lock := c.Rule.DefaultRetention
+	days := int(aws.ToInt32(lock.Days)) + 365*int(aws.ToInt32(lock.Years))
+	return Yes, ObjectLock{Mode: string(lock.Mode), Days: days}.String()
 }

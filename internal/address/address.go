@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -135,4 +136,39 @@ func isOwn(ips ...string) (bool, error) {
 			return ip != nil && (n.IP.Equal(ip) || n.IP.IsLoopback() && n.Contains(ip))
 		})
 	}), nil
+}
+
+// bare matches a host without a scheme, and its port if it has one.
+var bare = regexp.MustCompile(`^(?:\w[\w.-]*|\[[\da-fA-F:.]+\])(:\d+)?/?$`)
+
+// IsHostPort reports whether text is host:port, without a scheme.
+func IsHostPort(text string) bool {
+	m := bare.FindStringSubmatch(text)
+	return m != nil && m[1] != ""
+}
+
+// ServerURL returns the URL of a server that was typed as a URL, a host or host:port. Plain HTTP is never
+// assumed.
+func ServerURL(text string) string {
+	if bare.MatchString(text) {
+		return "https://" + text
+	}
+	return LowerSchemes(text)
+}
+
+var scheme = regexp.MustCompile(`(?i)(^|=|, *)(https?|s3|file)://`)
+
+// LowerSchemes returns a URL, or a list such as m1=URL,m2=URL, with its schemes in lower case. url.Parse
+// accepts HTTPS://, so a later test for the prefix https:// would take it for a plain connection.
+func LowerSchemes(text string) string { return scheme.ReplaceAllStringFunc(text, strings.ToLower) }
+
+// Source returns the address from which this machine connects to an IP address; nil if it has no route.
+func Source(to string) net.IP {
+	// Connecting a UDP socket selects the route and sends nothing.
+	conn, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(to), Port: 2380})
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = conn.Close() }()
+	return conn.LocalAddr().(*net.UDPAddr).IP
 }

@@ -120,3 +120,6 @@ func PrivateKey(b *pem.Block) crypto.Signer {
 	}
 	return nil
 }
+
+// ErrRotated is why a machine refuses to move to the CA that has issued its certificates.
+var ErrRotated = errors.New("nothing to rotate")

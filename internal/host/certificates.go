@@ -1,11 +1,16 @@
 package host
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"io/fs"
+	"path"
 	"slices"
 	"time"
+
+	"etcd-steward/internal/host/conf"
 )
 
 // Certificate is a certificate that an etcd uses.
@@ -99,4 +104,25 @@ func (m *Machine) readCertificate(c *Certificate, authority bool) error {
 	}
 	c.Server, c.Client = allows(x509.ExtKeyUsageServerAuth), allows(x509.ExtKeyUsageClientAuth)
 	return nil
+}
+
+// MissingInstallerKey returns the file in which kubespray expects the key of etcd's CA, if this machine has
+// that CA without its key; else "". kubespray leaves the key on every etcd host. If its first host lacks it,
+// the next run makes a new CA and installs it everywhere, which locks all clients out. If it has the key of a
+// former CA, the next run cannot issue certificates.
+func (m *Machine) MissingInstallerKey() string {
+	file := path.Join(conf.KubesprayCertDir, "ca-key.pem")
+	ca, err := m.Tree().Read(path.Join(conf.KubesprayCertDir, "ca.pem"))
+	if len(m.Etcds) == 0 || err != nil {
+		return ""
+	}
+	key, err := m.Tree().Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return file
+	}
+	_, mismatch := tls.X509KeyPair(ca, key) // like openssl, it takes the first certificate
+	if err == nil && mismatch != nil {
+		return file
+	}
+	return ""
 }

@@ -2,10 +2,14 @@ package host
 
 import (
 	"cmp"
+	"errors"
+	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/conf"
 )
@@ -195,4 +199,220 @@ func (r *rancher) restoreSteps(file string) []hint.Text {
 		hint.F("on each other server, one by one, with \"server: https://THIS_SERVER:%s\" and \"token-file: %s\" in its configuration, and no other --server in its unit: {mv -T --backup=numbered %s/server/db %[3]s/server/db.old}; %s",
 			r.joinPort, r.token(), r.data, start),
 	}
+}
+
+// rancherUnit is how systemd starts a server of k3s or RKE2. The installer of k3s stores its options there.
+type rancherUnit struct {
+	program string
+	args    []string // after the program, and with the word "server"
+	env     map[string]conf.ServiceVariable
+	role    rancherRole // "" if the unit does not show it
+}
+
+// rancherRole is the program's command.
+type rancherRole string
+
+const (
+	rancherServer rancherRole = "server"
+	rancherAgent  rancherRole = "agent"
+)
+
+// rancherSwitches are the flags without a value that decide on the datastore.
+var rancherSwitches = []string{"cluster-init", "disable-etcd"}
+
+// rancherShortFlags are the letters that stand for flags.
+var rancherShortFlags = map[string]string{"c": "config", "d": "data-dir", "s": "server", "t": "token"}
+
+// rancherOmitted are the flags and variables that a printed reset does not repeat. It refuses a server's URL,
+// and gets the token from a file. The others can be secrets, and it needs none of them. All take a value.
+var rancherOmitted = []string{
+	"server", "url", "token", "token-file", "cluster-secret", "agent-token", "vpn-auth", "datastore-endpoint",
+	"etcd-s3-access-key", "etcd-s3-secret-key", "etcd-s3-session-token", "etcd-s3-proxy",
+}
+
+// readRancherUnit returns a plain server if the unit is missing, or does not run the program itself.
+func (f *finder) readRancherUnit(program, name string) rancherUnit {
+	u := rancherUnit{program: program, args: []string{"server"}}
+	index := conf.NewUnitIndex(f.Tree)
+	s, err := index.Load(name)
+	if err != nil {
+		return u
+	}
+	sp := conf.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers)
+	u.env, _ = index.Environment(s, sp)
+	command, _ := s.Command(u.env, sp) // without arguments after an error
+	words := argumentTexts(command.Args)
+	at := slices.IndexFunc(words, func(word string) bool { return path.Base(word) == program })
+	for _, word := range words[at+1:] {
+		if role := rancherRole(word); at >= 0 && (role == rancherServer || role == rancherAgent) {
+			u.args, u.role = words[at+1:], role
+			break
+		}
+	}
+	return u
+}
+
+// rancherFlag returns the long name of the flag in an argument, and the value after its equals sign.
+func rancherFlag(arg string) (name, value string, hasValue bool) {
+	if !strings.HasPrefix(arg, "-") {
+		return "", "", false
+	}
+	name, value, hasValue = strings.Cut(strings.TrimLeft(arg, "-"), "=")
+	return cmp.Or(rancherShortFlags[name], name), value, hasValue
+}
+
+// flag returns the last value of a flag; "" without one.
+func (u rancherUnit) flag(wanted string) (last string) {
+	for i, arg := range u.args {
+		name, value, hasValue := rancherFlag(arg)
+		switch {
+		case name != wanted:
+		case hasValue:
+			last = value
+		case slices.Contains(rancherSwitches, name):
+			last = "true"
+		case i+1 < len(u.args):
+			last = u.args[i+1]
+		}
+	}
+	return last
+}
+
+// variable returns the variable that stands for a flag, such as K3S_DATA_DIR.
+func (u rancherUnit) variable(flag string) string {
+	if flag == "server" {
+		flag = "url"
+	}
+	return u.env[strings.ToUpper(u.program+"_"+strings.ReplaceAll(flag, "-", "_"))].Value
+}
+
+// command returns the words that start the server as its unit does, without rancherOmitted.
+func (u rancherUnit) command() (words []string) {
+	for _, name := range slices.Sorted(maps.Keys(u.env)) {
+		flag, own := strings.CutPrefix(strings.ToLower(strings.ReplaceAll(name, "_", "-")), u.program+"-")
+		if own && !slices.Contains(rancherOmitted, flag) {
+			words = append(words, name+"="+u.env[name].Value)
+		}
+	}
+	if len(words) > 0 {
+		words = append([]string{"env"}, words...)
+	}
+	words = append(words, u.program)
+	for i := 0; i < len(u.args); i++ {
+		name, _, hasValue := rancherFlag(u.args[i])
+		switch {
+		case !slices.Contains(rancherOmitted, name):
+			words = append(words, u.args[i])
+		case !hasValue:
+			i++
+		}
+	}
+	return words
+}
+
+var (
+	onEtcdServer   = hint.Plain("run steward on a server that has the role etcd")
+	atExternalEtcd = hint.Plain("run steward where that etcd runs, or pass --endpoints, --cacert, --cert and --key")
+	withOwnTools   = hint.Plain("steward backs up only etcd: back that database up with its own tools")
+)
+
+func noEtcdError(why string, advice hint.Text) error {
+	return fail.New(fail.Usage, errors.New("no etcd on this machine: "+why), advice)
+}
+
+// lacks reports whether a file is known not to exist. Only root can look into a server's directory.
+func (f *finder) lacks(file string) bool {
+	_, err := f.Stat(file)
+	return conf.IsMissing(err)
+}
+
+// isAgent reports whether the machine is a worker. RKE2 installs both units everywhere, and k3s only one.
+func (f *finder) isAgent(r *rancher) bool {
+	isInstalled := func(service string) bool {
+		return f.Exists(unitDir+"multi-user.target.wants/"+service+".service") ||
+			r.name == "k3s" && f.Exists(unitDir+service+".service")
+	}
+	if !f.lacks(r.data+"/server/tls") || !f.lacks(r.data+"/server/db") {
+		return false
+	}
+	return r.unit.role == rancherAgent ||
+		!isInstalled(r.service) && (isInstalled(r.name+"-agent") || f.Exists(r.data+"/agent/client-kubelet.crt"))
+}
+
+// whyNoEtcd returns why a server runs no etcd, by the rules with which k3s and RKE2 choose their datastore.
+// It returns nil if the server runs one, has lost one, or cannot be looked at.
+func (f *finder) whyNoEtcd(r *rancher) error {
+	none := func(why string, advice hint.Text) error { return noEtcdError(r.name+" "+why, advice) }
+	db, isK3s := r.data+"/server/db", r.name == "k3s"
+	sqlite, joins := db+"/state.db", f.rancherSetting(r, "server") != ""
+	isDisabled := f.rancherSwitch(r, "disable-etcd")
+	// The rest of the endpoint can have a password.
+	scheme, _, isExternal := strings.Cut(f.rancherSetting(r, "datastore-endpoint"), "://")
+	switch {
+	case f.Exists(r.data + "/agent/pod-manifests/etcd.yaml"), isK3s && !isDisabled && !f.lacks(db+"/etcd/member/wal"):
+		return nil
+	case isExternal && slices.Contains([]string{"http", "https", "unix", "unixs"}, scheme):
+		return none("uses the external etcd in its datastore-endpoint", atExternalEtcd)
+	case isExternal:
+		return none("keeps its data in the database in its datastore-endpoint ("+scheme+")", withOwnTools)
+	case isDisabled && !isK3s && !joins && f.Exists(sqlite):
+		return none("keeps its data in SQLite, in "+sqlite, withOwnTools)
+	case isDisabled:
+		return none("is configured with disable-etcd", onEtcdServer)
+	case !isK3s || joins || f.rancherSwitch(r, "cluster-init") || !f.Exists(sqlite) || f.hadEtcd(r):
+		return nil
+	}
+	return none("keeps its data in SQLite, in "+sqlite, hint.F(
+		"to convert the data to etcd, start k3s with --cluster-init: add \"cluster-init: true\" to %s, then {systemctl restart %s}",
+		r.config, r.service))
+}
+
+// hadEtcd reports whether an etcd has left files, or has answered `steward setup`. Without its etcd and
+// cluster-init, k3s begins an empty SQLite file. The file etcd/name proves nothing: k3s always writes it.
+func (f *finder) hadEtcd(r *rancher) bool {
+	db := r.data + "/server/db"
+	setup, _ := f.Read(unitDir + "stewardd.service.d/50-setup.conf")
+	return strings.Contains(string(setup), r.data+"/server/tls/etcd/") ||
+		f.Exists(db+"/state.db.migrated") || f.Exists(db+"/etcd/config") || len(f.List(db+"/snapshots")) > 0 ||
+		slices.ContainsFunc(f.Glob(db+"/etcd*"), func(dir string) bool { return f.Exists(dir + "/member") })
+}
+
+// rancherNode returns the k3s or RKE2 of the machine; nil if it has none, or belongs to another distribution.
+func (m *Machine) rancherNode() *rancher {
+	if m.Owner != nil {
+		return m.Owner.rancher
+	}
+	return m.rancher
+}
+
+// NoEtcd returns why this node of a distribution has no etcd; nil if it has one, or if that is unknown.
+func (m *Machine) NoEtcd() error {
+	switch r := m.rancherNode(); {
+	case len(m.Etcds)+len(m.Missed) > 0:
+		return nil
+	case r != nil:
+		return r.noEtcd
+	case m.Owner != nil:
+		return nil
+	}
+	return m.noEtcd
+}
+
+// NoEtcd is Machine.NoEtcd for a server. d can be nil.
+func (d *Distribution) NoEtcd() error {
+	if d == nil || d.rancher == nil {
+		return nil
+	}
+	return d.rancher.noEtcd
+}
+
+// clientListener matches a socket in /proc/net/tcp that listens on port 2379.
+var clientListener = regexp.MustCompile(`:094B [0:]+ 0A `)
+
+// Listens reports whether a program has etcd's client port. With disable-etcd, k3s has a proxy there.
+func (m *Machine) Listens() bool {
+	return slices.ContainsFunc([]string{"/proc/net/tcp", "/proc/net/tcp6"}, func(table string) bool {
+		text, _ := m.Tree().Head(table, conf.MaxFile) // the kernel lists the listeners first
+		return clientListener.Match(text)
+	})
 }

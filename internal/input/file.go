@@ -11,6 +11,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/platform"
 )
 
 // MaxFile is the limit of settings, secrets and certificates.
@@ -135,4 +137,13 @@ func Check(limit int64, paths ...string) error {
 		}
 	}
 	return nil
+}
+
+// SecretMode returns the permissions by which a secret file is judged. A kubelet mounts a Secret read-only
+// and for its pod alone, by default with mode 0644, so the read bits of group and others do not count there.
+func SecretMode(path string, st fs.FileInfo) fs.FileMode {
+	if platform.InPod() && platform.OnReadOnlyMount(path) {
+		return st.Mode().Perm() &^ 0o044
+	}
+	return st.Mode().Perm()
 }

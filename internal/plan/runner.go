@@ -2,13 +2,18 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 )
 
 // The defaults of a [Runner].
@@ -297,4 +302,119 @@ func (r *Runner) checkPlan(p *Plan, party string) error {
 		}
 	}
 	return nil
+}
+
+// Lock keeps a second run out, on this machine and elsewhere.
+type Lock interface {
+	// Hold takes the lock of that name and renews it until release is called. The context held ends
+	// when the lock is lost. If another machine has the lock, the error is a
+	// [*HeldError]. A lock that this very machine left behind is taken over at once: the caller has made
+	// sure, by a file lock, that no other process here uses it.
+	Hold(ctx context.Context, name string) (held context.Context, release func(), err error)
+}
+
+// ErrLockLost means that another machine may have the lock by now, so the work under it must stop.
+var ErrLockLost = errors.New("the lock was lost")
+
+// HeldError is returned when another process has the lock.
+type HeldError struct {
+	By    string    // host and process, for people
+	Until time.Time // when it expires unless renewed, by this machine's clock
+}
+
+func (e *HeldError) Error() string {
+	return fmt.Sprintf("locked by %s until %s (or longer, if renewed)", e.By,
+		e.Until.UTC().Format(time.RFC3339))
+}
+
+// acquire takes a lock. If patient, it waits once for the lock of a machine that is said to be lost to
+// expire; if that lock is renewed, the machine is not lost.
+func (r *Runner) acquire(ctx context.Context, name string, patient bool) (
+	held context.Context, release func(), err error,
+) {
+	for {
+		err := r.retryAway(ctx, func() (err error) {
+			held, release, err = r.Lock.Hold(ctx, name)
+			return err
+		})
+		var other *HeldError
+		if err == nil || !errors.As(err, &other) {
+			return held, release, err
+		}
+		if !patient {
+			return nil, nil, fail.Refused(fmt.Errorf("another operator is at work: %w", err),
+				hint.F("wait for it to end, or watch it: {steward plan list}; {steward plan status PLAN --watch}"))
+		}
+		patient = false
+		r.say("waiting for the lock of %s to expire at %s", other.By, other.Until.UTC().Format(time.RFC3339))
+		if err := wait.Sleep(ctx, max(time.Until(other.Until), 0)+time.Second); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// RunTogether is [Runner.Run] for several parties of this machine. The first error ends all of them. Parties
+// after the first are skipped if another process executes them.
+func (r *Runner) RunTogether(ctx context.Context, p *Plan, parties ...string) error {
+	return r.workTogether(ctx, p, parties, (*partyRun).doSteps)
+}
+
+// RollbackTogether is to [Runner.Rollback] what RunTogether is to Run.
+func (r *Runner) RollbackTogether(ctx context.Context, p *Plan, parties ...string) (*State, error) {
+	if len(parties) == 1 {
+		return r.Rollback(ctx, p, parties[0])
+	}
+	if err := r.workTogether(ctx, p, parties, func(w *partyRun, held context.Context) error {
+		_, err := w.undoSteps(held)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return r.State(ctx, p)
+}
+
+// workTogether takes the locks of all parties before any of them begins a step.
+func (r *Runner) workTogether(ctx context.Context, p *Plan, parties []string,
+	work func(*partyRun, context.Context) error,
+) error {
+	group, ctx := errgroup.WithContext(ctx)
+	runs, together := map[*partyRun]context.Context{}, map[string]bool{}
+	for i, party := range parties {
+		w, held, err := r.startRun(ctx, p, party, runOptions{takeOver: r.TakeOver, together: together})
+		if i > 0 && errors.Is(err, errBusy) {
+			continue
+		}
+		if err != nil {
+			for started := range runs {
+				started.release()
+				started.journal.close()
+			}
+			return err
+		}
+		runs[w], together[party] = held, true
+	}
+	var updating sync.Mutex
+	for w, held := range runs {
+		w.updating = &updating
+		group.Go(func() error { return w.endRun(ctx, held, work(w, held)) })
+	}
+	return group.Wait()
+}
+
+// waitsForItself reports whether an error of [State.permit] concerns only parties of this same call. People
+// need not hear of that, and a step that has failed in an earlier run is about to be repeated.
+func (w *partyRun) waitsForItself(err error) bool {
+	if failed, ok := errors.AsType[*failedError](err); ok {
+		return w.together[failed.party]
+	}
+	first, ok := errors.AsType[*waitingError](err)
+	if !ok {
+		return false
+	}
+	for _, name := range first.steps {
+		if step, _ := w.plan.Step(name); !w.together[step.Party] {
+			return false
+		}
+	}
+	return true
 }

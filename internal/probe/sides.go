@@ -2,7 +2,11 @@ package probe
 
 import (
 	"cmp"
+	"context"
+	"fmt"
+	"math"
 	"slices"
+	"time"
 )
 
 // A Side has members that share their data, in the order of the survey.
@@ -179,4 +183,167 @@ func (c Grouping) Suspects() (all Side) {
 	return slices.DeleteFunc(slices.Clone(c.answers), func(a *Answer) bool {
 		return !slices.ContainsFunc(c.Differences, func(d Difference) bool { return d.A == a || d.B == a })
 	})
+}
+
+// A Sign is how a difference shows. etcd itself notices none of them by default.
+type Sign int
+
+// The signs.
+const (
+	SignHashes    Sign = iota // A and B have different hashes of the same revisions
+	SignRevisions             // A is at a revision that B's entries cannot explain
+	SignEntries               // A has applied entries that B, the leader, does not have
+	SignLeaders               // A and B each have a quorum, under leaders that exclude each other
+	SignSnapshots             // the snapshots of A and B have different hashes of the same revisions
+)
+
+// A Difference is the evidence that two members do not share their data.
+type Difference struct {
+	Sign    Sign
+	A, B    *Answer
+	Certain bool
+}
+
+// Evidence returns what the members have said.
+func (d Difference) Evidence(name func(id uint64) string) string {
+	a, b := name(d.A.MemberID), name(d.B.MemberID)
+	switch d.Sign {
+	case SignHashes:
+		return fmt.Sprintf("%s has hash %08x at revision %d, %s has %08x", a, d.A.Hash.Sum, d.A.Hash.Revision,
+			b, d.B.Hash.Sum)
+	case SignSnapshots:
+		return fmt.Sprintf("the snapshots of %s and %s differ at revision %d", a, b, d.A.SnapshotHash.Revision)
+	case SignRevisions:
+		return fmt.Sprintf("%s at revision %d after entry %d, %s at %d after %d", a, d.A.Revision, d.A.Applied,
+			b, d.B.After.Revision, d.B.Applied)
+	case SignEntries:
+		return fmt.Sprintf("%s has applied entry %d; the leader, %s, has %d", a, d.A.Applied, b, d.B.After.Index)
+	default:
+		return fmt.Sprintf("%s follows %s, and %s follows %s", a, name(d.A.Leader), b, name(d.B.Leader))
+	}
+}
+
+func differences(answers []*Answer) (all []Difference) {
+	for i, a := range answers {
+		for k, b := range answers {
+			if i == k {
+				continue
+			}
+			if i < k && hashesDiffer(a.Hash, b.Hash) {
+				all = append(all, Difference{SignHashes, a, b, true})
+			}
+			if i < k && hashesDiffer(a.SnapshotHash, b.SnapshotHash) {
+				all = append(all, Difference{SignSnapshots, a, b, true})
+			}
+			odd, certain := Ahead(a, b)
+			if odd {
+				all = append(all, Difference{SignRevisions, a, b, certain})
+			}
+			if exceedsLeader(a, b) {
+				all = append(all, Difference{SignEntries, a, b, true})
+			}
+			if i < k && areRivals(a, b) {
+				all = append(all, Difference{SignLeaders, a, b, true})
+			}
+		}
+	}
+	return all
+}
+
+func hashesDiffer(a, b *Hash) bool {
+	if a == nil || b == nil {
+		return false
+	}
+	_, differ := a.Compare(*b)
+	return differ
+}
+
+// exceedsLeader relies on a leader with a quorum having every committed entry. Its second answer came after
+// the first answers of all.
+func exceedsLeader(a, leader *Answer) bool {
+	leads := leader.Quorum && leader.Leader == leader.MemberID && leader.After.Leader == leader.MemberID
+	deposed := a.Leader != leader.MemberID && a.Leader != 0 && a.Term > leader.After.Term
+	return leads && !deposed && a.Applied > leader.After.Index
+}
+
+// areRivals reports whether two members follow different leaders that cannot have followed each other: they
+// lead in one term, or one is no member for the other's followers, as after force-new-cluster.
+//
+// One answer is not enough. etcd reports the term of the last entry that it has applied, so a new leader
+// still reports the old term. A member that has answered a linearizable read between its two answers has
+// applied its leader's first entry.
+func areRivals(a, b *Answer) bool {
+	insists := func(m *Answer) bool {
+		return m.Quorum && m.Leader != 0 && m.After.Leader == m.Leader && m.After.Term == m.Term
+	}
+	disowns := func(m, other *Answer) bool {
+		isTheirs := func(listed Member) bool {
+			return listed.ID == other.MemberID || listed.ID == other.Leader
+		}
+		return m.Members != nil && !slices.ContainsFunc(m.Members, isTheirs)
+	}
+	return a.Leader != b.Leader && insists(a) && insists(b) &&
+		(a.Term == b.Term || disowns(a, b) || disowns(b, a))
+}
+
+const (
+	// hashWithin bounds how long a backup waits for hashes.
+	hashWithin = 5 * time.Second
+	// tinyDatabase is the size up to which a hash takes about as long as a write's own fsync.
+	tinyDatabase = 2 << 20
+)
+
+// AddHashes adds the hashes that cost writers nothing to a survey: those of tiny databases, or else those
+// that members have kept of a compaction. If the survey suggests a difference, it asks as health does. A
+// member without a hash is no error.
+func AddHashes(ctx context.Context, access Access, v *View) {
+	addHashes(ctx, access, v, tinyDatabase)
+}
+
+// AddQuickHashes is AddHashes for a rare occasion. It always asks as health does.
+func AddQuickHashes(ctx context.Context, access Access, v *View) {
+	addHashes(ctx, access, v, math.MaxInt64)
+}
+
+func addHashes(ctx context.Context, access Access, v *View, keptAbove int64) {
+	c := SidesOf(v)
+	o := Options{GivenOnly: true, Hash: true, Harmless: true, HashTimeout: hashWithin}
+	suspect := len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
+	access.Endpoints = nil
+	for _, a := range c.answers {
+		if a.Quorum { // any other would be waited for again
+			access.Endpoints = append(access.Endpoints, a.Endpoint)
+			o.KeptOnly = o.KeptOnly || !suspect && a.DBInUse > keptAbove
+		}
+	}
+	if len(access.Endpoints) < 2 {
+		return
+	}
+	hashed, err := Look(ctx, access, o)
+	if err == nil {
+		CopyHashes(v, hashed)
+	}
+}
+
+func isAlarmed(a *Answer) bool {
+	return slices.ContainsFunc(a.Alarms, func(alarm Alarm) bool { return alarm.Kind == "CORRUPT" })
+}
+
+// WholeView returns a survey of all members, given one of the local member alone. A master may be unable to
+// reach the others, so they get little time. If they say nothing of that member, it returns the given survey.
+func WholeView(ctx context.Context, access Access, local *View) *View {
+	own := local.Answering()
+	if len(own) != 1 || len(own[0].Members) < 2 {
+		return local
+	}
+	access.Timeout = time.Second
+	v, err := Look(ctx, access, Options{})
+	if err != nil {
+		return local
+	}
+	again := v.ByID(own[0].MemberID)
+	if again == nil || v.Agreed().ClusterID != own[0].ClusterID || again.Quorum != own[0].Quorum {
+		return local
+	}
+	return v
 }

@@ -1,7 +1,9 @@
 package change
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -11,13 +13,17 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-semver/semver"
+
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 )
 
@@ -185,4 +191,160 @@ func (l *local) checkDisk(ctx context.Context, e *host.Workload) error {
 			latency.P99.Round(time.Millisecond), fsyncSlow)
 	}
 	return err
+}
+
+// checkPeers talks to every member's peer URL as this machine's etcd will. That checks the network, the
+// certificates in both directions, the cluster and the clocks.
+func (l *local) checkPeers(ctx context.Context, found *problems, e *host.Workload) {
+	conf, err := host.PeerTLS(l.Machine, e, l.basis.Adds.PeerURL)
+	certified := found.passes(err)
+	c, err := l.survey(ctx)
+	err = fail.Hint(err, readvertiseHint(l.basis))
+	if !found.passes(err) || !certified {
+		return
+	}
+	for _, m := range c.Members {
+		// Every voter answered when the plan was made. If one does not answer here, this machine is cut off
+		// from it.
+		if m.ID == l.basis.Removes || m.Learner && m.Answer == nil {
+			continue
+		}
+		for _, u := range m.PeerURLs {
+			found.add(l.checkPeer(ctx, m.Spec, u, conf))
+		}
+	}
+}
+
+func (l *local) checkPeer(ctx context.Context, m membership.Spec, peerURL string, conf *tls.Config) error {
+	cluster, skew, err := probe.Greet(ctx, peerURL, conf, callLimit)
+	switch {
+	case err != nil:
+		return fail.Refused(fmt.Errorf("%s cannot be reached as a peer from here: %w", m, err), peerHint(err))
+	case membership.ID(cluster) != l.basis.ClusterID:
+		return fail.Refused(fmt.Errorf("%s leads to a member of cluster %s, and the plan is for %s",
+			peerURL, membership.ID(cluster), l.basis.ClusterID),
+			"check where that name leads on this machine")
+	case skew.Abs() > skewMax:
+		return fail.Refused(fmt.Errorf("the clock of %s differs by %v from this machine's", m, skew.Abs()),
+			"synchronize the clocks (chronyd, systemd-timesyncd)")
+	}
+	return nil
+}
+
+// readvertiseHint returns the way out if a member's client URL leads each machine to itself.
+func readvertiseHint(b membership.Basis) hint.Text {
+	for _, m := range b.Members {
+		urls := probe.Member{PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}
+		if m.ID != b.Removes && probe.Misled(urls, nil) {
+			return hint.F("%s advertises a loopback URL to clients; roll this plan back, and on its machine: {steward member update %s %s --client-url %s}",
+				m.Short(), m.ID.String(), strings.Join(m.PeerURLs, ","), urls.AtPeer()).Elsewhere()
+		}
+	}
+	return hint.Text{}
+}
+
+func peerHint(err error) string {
+	var remote *net.OpError
+	switch {
+	case errors.As(err, &remote) && remote.Op == "remote error":
+		return "it refuses this machine's peer certificate: let the CA that the members trust for peers " +
+			"(peer-trusted-ca-file) sign it"
+	case strings.Contains(err.Error(), "x509"):
+		return "this machine's peer CA (peer-trusted-ca-file) " +
+			"must be the one that signed the members' certificates"
+	}
+	return "allow connections to the members' peer port (2380) on this machine, on theirs and between them"
+}
+
+// checkProgram wants an etcd that runs, in a version that can join the cluster.
+func (l *local) checkProgram(ctx context.Context, w wanted) (err error) {
+	e := l.etcd
+	if e == nil {
+		e = new(host.Workload)
+		e.Path, e.Image, e.Container = w.place.Binary, w.place.Image, w.place.Image != ""
+	}
+	var have *semver.Version
+	if e.Container || !slices.Contains(e.Files, e.Path) { // a script may ignore --version, and start etcd
+		have, err = control.EtcdVersion(ctx, l.Machine, e)
+	}
+	switch {
+	case err != nil:
+	case have == nil:
+		term.Warn(l.Say, "the version of this machine's etcd is unknown; the cluster runs %s", l.basis.Version)
+	default:
+		err = checkVersion(*have, l.basis.Version)
+	}
+	return fail.Refused(err, fmt.Sprintf("install etcd %s here, and run the same command again", l.basis.Version))
+}
+
+// checkVersion wants the minor version of the oldest member, or the next: etcd mixes no others.
+func checkVersion(have semver.Version, oldest string) error {
+	want, err := semver.NewVersion(oldest)
+	if err == nil && (have.Major != want.Major || have.Minor < want.Minor || have.Minor > want.Minor+1) {
+		return fmt.Errorf("this machine has etcd %s, which cannot join a cluster of etcd %s", have, want)
+	}
+	return nil
+}
+
+// checkKubelet wants the kubelet of a static pod to run.
+func (l *local) checkKubelet(ctx context.Context, e *host.Workload) error {
+	if e.Kind != host.StaticPod || kubeletStaysUp(ctx, l.Machine) {
+		return nil
+	}
+	advice := hint.F("{systemctl enable --now kubelet}, and run the same command again")
+	if l.etcd == nil {
+		way := hint.F("{kubeadm join --control-plane}")
+		if l.basis.Removes != 0 {
+			way = hint.F("{steward member remove %s} on another master, and %s here", l.basis.Removes.String(), way)
+		}
+		advice = hint.F("start it; if it has no configuration yet, roll this plan back, and use %s", way.Elsewhere())
+	}
+	return fail.Refused(errors.New("the kubelet is not running, and etcd's static pod needs it"), advice)
+}
+
+// kubeletStaysUp looks several times: a kubelet without a configuration starts and exits again and again.
+func kubeletStaysUp(ctx context.Context, m *host.Machine) bool {
+	const every, times, limit = 250 * time.Millisecond, 4, 5 * time.Second
+	seen := 0
+	up, _ := wait.Until(ctx, every, limit, func() (bool, error) {
+		if seen++; !m.KubeletRuns() {
+			seen = 0
+		}
+		return seen == times, nil
+	})
+	return up
+}
+
+// problems are the failed checks of a machine.
+type problems []error
+
+func (p *problems) add(results ...error) {
+	for _, err := range results {
+		if err != nil {
+			*p = append(*p, err)
+		}
+	}
+}
+
+// passes adds the result of a check on which others depend, and reports whether it is nil.
+func (p *problems) passes(err error) bool {
+	p.add(err)
+	return err == nil
+}
+
+// err returns an only problem unchanged. Several are numbered, and so are their hints.
+func (p *problems) err() error {
+	if len(*p) < 2 {
+		return cmp.Or(*p...)
+	}
+	var lines []error
+	var hints []hint.Text
+	for i, err := range *p {
+		lines = append(lines, fmt.Errorf("(%d) %w", i+1, err))
+		if advice := fail.AdviceOf(err); !advice.IsZero() {
+			hints = append(hints, hint.F("(%d) %s", i+1, advice))
+		}
+	}
+	return fail.Refused(fmt.Errorf("this machine has %d problems:\n%w", len(lines), errors.Join(lines...)),
+		hint.Join("; ", hints...))
 }

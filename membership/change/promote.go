@@ -7,9 +7,13 @@ import (
 	"math"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
+	"etcd-steward/membership/quorum"
 )
 
 // learner returns the member that the plan adds or promotes.
@@ -69,4 +73,68 @@ func (j *job) giveUp(ctx context.Context, m membership.Member, text string) erro
 	return fail.New(fail.Failed, fmt.Errorf("%w; it was removed again", err),
 		hint.F("check its log and the network between the members; then roll this plan back ({steward plan rollback %s}), and make a new one",
 			j.Plan.ID))
+}
+
+// sample is how far a learner was at one moment.
+type sample struct {
+	at      time.Time
+	leader  uint64 // the last entry of the leader
+	learner uint64 // the last entry that the learner has applied; 0: it did not answer
+}
+
+func (x sample) lag() uint64 { return x.leader - min(x.leader, x.learner) }
+
+// near is stricter than etcd, which would promote a learner that lacks a tenth of the log.
+func (x sample) near() bool { return x.learner > 0 && x.lag() < max(1000, x.leader/1000) }
+
+// pursuit follows a learner until it has caught up for a while, or makes no progress.
+type pursuit struct {
+	hold, noProgress time.Duration
+
+	since sample    // from when on it has been near
+	best  uint64    // the last entry that it was seen to have applied
+	moved time.Time // when that changed
+}
+
+// add evaluates a sample. ready: the learner has been near for `hold`, and is not further behind than at its
+// begin, apart from entries between two answers. stalled: it is not near, and has not moved for `noProgress`.
+func (p *pursuit) add(x sample) (ready, stalled bool, text string) {
+	if x.learner > p.best || p.moved.IsZero() {
+		p.best, p.moved = max(p.best, x.learner), x.at
+	}
+	if !x.near() {
+		p.since = sample{}
+		text = fmt.Sprintf("it lacks %d of %d entries", x.lag(), x.leader)
+		if x.learner == 0 {
+			text = "it does not answer"
+		}
+		return false, x.at.Sub(p.moved) >= p.noProgress, text
+	}
+	if p.since.at.IsZero() || x.lag() > p.since.lag()+membership.MaxLag { // it falls behind again
+		p.since = x
+	}
+	return x.at.Sub(p.since.at) >= p.hold, false,
+		fmt.Sprintf("it lacks %d entries; watching it for %v", x.lag(), p.hold)
+}
+
+// promote makes the learner a voter, once etcd agrees that it has caught up and every voter is up.
+func (j *job) promote(ctx context.Context) error {
+	if err := j.awaitCalm(ctx); err != nil {
+		return err
+	}
+	r := j.retry("promoting the learner", j.pace.Promote, j.survey)
+	for r.next(ctx) {
+		m, err := j.learner(r.cluster)
+		if err != nil || !m.Learner {
+			return err
+		}
+		if r.err = r.cluster.Allow(quorum.Step{Kind: quorum.Promote, ID: uint64(m.ID)}); r.err != nil {
+			continue
+		}
+		_, r.err = j.leaderFirst(r.cluster).MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(m.ID)})
+		if final(r.err, rpctypes.ErrMemberNotLearner) {
+			break
+		}
+	}
+	return r.err
 }

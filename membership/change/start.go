@@ -1,8 +1,21 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/doctor"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership"
 )
 
 // start starts etcd, now and with the machine. The next step waits for it.
@@ -30,4 +43,146 @@ func (l *local) stopStarted(ctx context.Context) error {
 	}
 	_, err := l.renameData(l.Task, l.etcd, suffix(l.Plan)+"-undone")
 	return err
+}
+
+// waitStarted waits until the new member is known by its name, and answers.
+func (j *job) waitStarted(ctx context.Context) error {
+	r := j.retry("waiting until etcd has started", j.pace.Start, j.survey)
+	failures := 0
+	for round := 1; r.next(ctx); round++ {
+		m, err := j.learner(r.cluster)
+		if err == nil {
+			err = j.checkStarted(ctx, m.Spec)
+		}
+		if err == nil && round == 1 && j.Again {
+			err = j.startAgain(ctx)
+		}
+		if err != nil {
+			return fail.Hint(err, startHint(j.Plan))
+		}
+		switch {
+		case m.Name == "":
+			r.err = errors.New("the cluster does not know its name yet")
+		case m.Answer == nil:
+			r.err = fmt.Errorf("%s has started, and does not answer at %s", m,
+				strings.Join(m.ClientURLs, ","))
+		default:
+			j.Output = m.Spec
+			return nil
+		}
+		failed, why := j.exited(ctx)
+		r.err = cmp.Or(why, r.err)
+		if failures++; !failed {
+			failures = 0
+		} else if failures == failedSurveys {
+			break
+		}
+	}
+	return fail.Hint(r.err, startHint(j.Plan))
+}
+
+// checkStarted returns an error if the etcd that was started on this machine is not the member that the plan
+// has added: with settings that were misread, it could found a cluster of its own at the new member's
+// address.
+func (j *job) checkStarted(ctx context.Context, m membership.Spec) error {
+	h := j.site.Host
+	if h == nil {
+		return nil
+	}
+	h, e, err := h.detect()
+	if err != nil || e == nil {
+		return err
+	}
+	if err := checkName(e, m); err != nil {
+		return err
+	}
+	return h.Control.Astray(ctx, e, identity(j.basis, m.ID))
+}
+
+// checkName returns an error if the cluster knows the member by another name than its machine.
+func checkName(e *host.Workload, m membership.Spec) error {
+	if m.Name != "" && m.Name != e.Member() {
+		return fmt.Errorf("the member is called %s instead of %s", m.Name, e.Member())
+	}
+	return nil
+}
+
+func identity(b membership.Basis, of membership.ID) host.Identity {
+	return host.Identity{Cluster: uint64(b.ClusterID), Member: uint64(of)}
+}
+
+// failedSurveys is how often in a row a unit must be seen as failed. It also is while a start is queued.
+const failedSurveys = 3
+
+// startAgain starts a unit that has ended since an earlier run. The kubelet restarts its pods itself.
+func (j *job) startAgain(ctx context.Context) error {
+	if j.site.Host == nil {
+		return nil
+	}
+	l, err := j.here("")
+	if err != nil || l.etcd == nil || l.etcd.Kind != host.Unit {
+		return err
+	}
+	if pid, err := l.Control.Running(ctx, l.etcd); err != nil || pid != 0 {
+		return err
+	}
+	j.Say("starting %s again", l.etcd.Name)
+	return l.startEtcd(ctx)
+}
+
+// exited returns why this machine's etcd has no process, or nil. failed reports that no further start
+// is likely to succeed.
+func (j *job) exited(ctx context.Context) (failed bool, why error) {
+	l, _ := j.here("")
+	if l == nil || l.etcd == nil {
+		return false, nil
+	}
+	e := l.etcd
+	if pid, err := l.Control.Running(ctx, e); err != nil || pid > 0 {
+		return false, err
+	}
+	if e.Kind == host.Unit {
+		st, err := l.Control.Services.State(ctx, e.Unit)
+		failed = err == nil && st.Active == "failed"
+	}
+	if f := l.Control.FailureSince(ctx, e, l.Plan.Made.Add(-skewMax)); f != nil {
+		return failed || j.failsAgain(f), f.Err
+	}
+	if line := l.lastLogLine(ctx); line != "" { // a control need not have Diagnose
+		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
+	}
+	return failed, fmt.Errorf("%s has no process", e.Name)
+}
+
+// logNoise matches what follows etcd's last message: the lines of systemd, and of a stack trace.
+var logNoise = regexp.MustCompile(
+	`systemd\[1\]|\.service\b|^(Start|Stopp)(ed|ing) |^Failed to start |^(goroutine|created by) |\.go:\d+( \+0x\w+)?$|^\S+\(.*\)$|^\s*$`)
+
+// lastLogLine returns etcd's last message since the plan was made; "" if its log cannot be read.
+func (l *local) lastLogLine(ctx context.Context) (last string) {
+	_ = doctor.LinesSince(ctx, l.Machine, l.etcd, l.Plan.Made.Add(-skewMax), func(line []byte) {
+		if !logNoise.Match(line) {
+			last = string(line)
+		}
+	})
+	return last
+}
+
+// failsAgain reports whether an earlier start has failed in the same way. A single failure can be that of a
+// member which has not yet heard of the new one.
+func (j *job) failsAgain(f *control.Failure) bool {
+	if j.failure == nil || j.failure.Err.Error() != f.Err.Error() {
+		j.failure = f
+	}
+	return f.Final && f.At.Sub(j.failure.At) > failsFor
+}
+
+// failsFor is less than the usual pause between two starts, and more than the members need to hear of a
+// change.
+const failsFor = 8 * time.Second
+
+// startHint is the way out if an etcd that the plan has started is not what it should be.
+func startHint(p *plan.Plan) hint.Text {
+	return hint.F("{steward doctor} explains etcd's log on this machine; then run the same command again, or: {steward plan rollback %s}",
+		p.ID)
 }

@@ -11,14 +11,19 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
 
+	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/certs"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
 )
@@ -175,4 +180,135 @@ func (o KeyOptions) decryptKey(sealed io.Reader) (text []byte, err error) {
 		return nil, err
 	}
 	return io.ReadAll(r)
+}
+
+// DefaultCADir is the directory that `steward tls init` creates.
+const DefaultCADir = "etcd-ca"
+
+// FindCA returns the CA to use if none was named: DefaultCADir, or else that of CAOnMachine.
+func FindCA(m *host.Machine, etcd string, withKey bool) (string, error) {
+	st, err := os.Lstat(DefaultCADir)
+	if err != nil {
+		return CAOnMachine(m, etcd, withKey)
+	}
+	// The working directory may be /tmp, where anybody can plant a CA.
+	uid := int(st.Sys().(*syscall.Stat_t).Uid)
+	if uid != 0 && uid != os.Geteuid() && uid != sudoUser() {
+		return "", fail.Refused(fmt.Errorf("./%s belongs to another user (uid %d)", DefaultCADir, uid),
+			"if you trust it, pass --ca "+DefaultCADir)
+	}
+	return DefaultCADir, nil
+}
+
+// CAOnMachine returns the CA file of this machine's etcd of that name, or else kubeadm's or kubespray's. With
+// withKey, a CA counts only if its key is beside it.
+func CAOnMachine(m *host.Machine, etcd string, withKey bool) (string, error) {
+	var files []string
+	if e, err := m.Etcd(etcd); err == nil {
+		for _, c := range m.Certificates(e) {
+			if c.Use == "client CA" || c.Use == "peer CA" {
+				files = append(files, c.Path)
+			}
+		}
+	}
+	if len(files) == 0 {
+		files = []string{"/etc/kubernetes/pki/etcd/ca.crt", "/etc/ssl/etcd/ssl/ca.pem"}
+	}
+	for _, file := range slices.Compact(files) {
+		l, err := LocateCA(m.Path(file))
+		if err != nil || withKey && l.Key == "" {
+			continue
+		}
+		return l.Cert, nil
+	}
+	return "", fail.New(fail.Usage,
+		fmt.Errorf("%w: ./%s does not exist, and this machine has no key of etcd's CA", certs.ErrNoCA, DefaultCADir),
+		hint.F("pass the CA with --ca DIR|FILE, or create one with `{steward tls init}`"))
+}
+
+// sudoUser returns the user who has called sudo, or else root.
+func sudoUser() int {
+	uid, _ := strconv.Atoi(os.Getenv("SUDO_UID"))
+	return uid
+}
+
+// A File is a certificate or a key to write.
+type File struct {
+	Path   string
+	Data   []byte
+	Secret bool
+}
+
+// EncodeCA returns the files of a CA in dir: ca.key.age, or ca.key without recipients, and then ca.crt. In that
+// order, a crash never leaves a certificate whose key is lost.
+func EncodeCA(dir string, a *Authority, recipients []age.Recipient) ([]File, error) {
+	text, err := EncodeKey(a.Key)
+	if err != nil {
+		return nil, err
+	}
+	key := File{Path: filepath.Join(dir, "ca.key"), Data: text, Secret: true}
+	if len(recipients) > 0 {
+		var sealed bytes.Buffer
+		armored := armor.NewWriter(&sealed)
+		w, err := age.Encrypt(armored, recipients...)
+		if err == nil {
+			_, err = w.Write(text)
+			err = errors.Join(err, w.Close(), armored.Close())
+		}
+		if err != nil {
+			return nil, fmt.Errorf("encrypt the CA's key: %w", err)
+		}
+		key.Path, key.Data = key.Path+".age", sealed.Bytes()
+	}
+	cert := File{Path: filepath.Join(dir, "ca.crt"), Data: EncodeCertificates(a.Certificates()...)}
+	return []File{key, cert}, nil
+}
+
+// WriteFiles creates files in order, and their directories. If one exists with other content, it writes none.
+func WriteFiles(files ...File) error {
+	var missing []File
+	planned := map[string][]byte{}
+	for _, f := range files {
+		have, exists := planned[f.Path]
+		if !exists {
+			var err error
+			have, err = rootdir.ReadFile(f.Path, rootdir.MaxPEM)
+			if exists = !errors.Is(err, fs.ErrNotExist); exists && err != nil {
+				return err
+			}
+		}
+		if !exists {
+			missing, planned[f.Path] = append(missing, f), f.Data
+		} else if !bytes.Equal(have, f.Data) {
+			return fail.Refused(fmt.Errorf("%s already exists; nothing was written", f.Path),
+				"move it away, or use another directory")
+		}
+	}
+	for _, f := range missing {
+		mode := fs.FileMode(0o644)
+		if f.Secret {
+			mode = 0o600
+		}
+		if err := createDirs(filepath.Dir(f.Path)); err != nil {
+			return err
+		}
+		if err := atomicfile.Create(f.Path, f.Data, mode); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createDirs is a durable os.MkdirAll. Others can enter the directories: a key has its own mode.
+func createDirs(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := createDirs(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // certificates are public
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(dir))
 }

@@ -3,11 +3,14 @@ package pki
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
+	"etcd-steward/internal/certs"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 )
 
 func TestForeignLinksAreRefused(t *testing.T) {
@@ -28,6 +31,19 @@ func TestForeignLinksAreRefused(t *testing.T) {
 			if _, err := LoadCA(dir+"/ca", KeyOptions{}); fail.ExitCode(err) != want {
 				t.Errorf("%s with SUDO_UID=%s: %v", name, sudo, err)
 			}
+		}
+	}
+}
+
+// TestNoCA: `tls recover` must recognize each error that advises a new CA, which would not help it.
+func TestNoCA(t *testing.T) {
+	empty := t.TempDir()
+	_, onMachine := CAOnMachine(host.Detect(empty), "", true)
+	_, inDirectory := LocateCA(empty)
+	_, missing := LocateCA(filepath.Join(empty, "missing"))
+	for _, err := range []error{onMachine, inDirectory, missing} {
+		if !errors.Is(err, certs.ErrNoCA) || fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).IsZero() {
+			t.Errorf("got %v, with the hint %q", err, fail.HintOf(err))
 		}
 	}
 }

@@ -3,10 +3,14 @@ package rolling
 import (
 	"cmp"
 	"context"
+	"net/url"
+	"slices"
+	"strconv"
 	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/wait"
 )
@@ -90,4 +94,19 @@ func (t Task) AwaitSteady(ctx context.Context, what string, limit, settle time.D
 		return err
 	}
 	return t.Await(ctx, what, limit, serves)
+}
+
+// ClientPorts returns the ports at which an etcd serves clients; none for nil.
+func ClientPorts(e *host.Workload) (ports []int) {
+	if e == nil {
+		return nil
+	}
+	for _, raw := range append(e.ClientURLs(), e.URLs("listen-client-http-urls")...) {
+		if u, err := url.Parse(raw); err == nil {
+			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
+				ports = append(ports, port)
+			}
+		}
+	}
+	return ports
 }

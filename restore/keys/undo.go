@@ -3,9 +3,14 @@ package keys
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
@@ -106,4 +111,150 @@ func (j *PutBackJob) Now(ctx context.Context) (cluster uint64, revision int64, e
 		return 0, 0, err
 	}
 	return r.Header.ClusterId, r.Header.Revision, nil
+}
+
+// etcd accepts 128 operations and 1.5 MiB in a request by default.
+const (
+	batchKeys  = 128
+	batchBytes = 1 << 20
+)
+
+// requestTimeout ends the wait for a cluster that has lost its quorum.
+const requestTimeout = time.Minute
+
+// Run writes the keys, and only then deletes any. After each batch it calls done with the last key that was
+// put, from which another run can go on. After an error, only the outcome's writes are reliable.
+func (j *PutBackJob) Run(ctx context.Context, done func(last []byte) error) (*PutBackOutcome, error) {
+	w := &writer{comparison: &comparison{PutBackJob: j, outcome: &PutBackOutcome{}}, most: batchKeys}
+	var batch []write
+	size, last := 0, j.After
+	flush := func() error {
+		if len(batch) == 0 {
+			return nil
+		}
+		err := w.write(ctx, batch)
+		if err != nil {
+			return err
+		}
+		if end := batch[len(batch)-1]; end.index != noFate {
+			last = []byte(end.key)
+		}
+		batch, size = batch[:0], 0
+		return done(last)
+	}
+	add := func(next write) (err error) {
+		added := 2*len(next.key) + len(next.value) // the condition has the key too
+		if len(batch) >= w.most || size+added > batchBytes {
+			err = flush()
+		}
+		batch, size = append(batch, next), size+added
+		return err
+	}
+	for _, pass := range []func(context.Context, func(write) error) error{w.compare, w.prune} {
+		err := pass(ctx, add)
+		if err == nil {
+			err = flush()
+		}
+		if err != nil {
+			return w.outcome, err
+		}
+	}
+	return w.outcome, w.measure(ctx)
+}
+
+type writer struct {
+	*comparison
+	most int // keys in a request that the cluster accepts
+}
+
+// write halves a batch until it is accepted, or the key that is in the way stands alone.
+func (w *writer) write(ctx context.Context, batch []write) error {
+	applied, err := w.send(ctx, batch)
+	tooMany := errors.Is(err, rpctypes.ErrTooManyOps)
+	tooLarge := errors.Is(err, rpctypes.ErrRequestTooLarge) ||
+		status.Code(err) == codes.ResourceExhausted // gRPC's own limit; etcd's errors have no such status
+	switch {
+	case applied:
+		for _, written := range batch {
+			w.outcome.count(written)
+		}
+		return nil
+	case err != nil && !tooLarge && (!tooMany || len(batch) == 1):
+		w.outcome.Unanswered = !errors.Is(err, rpctypes.ErrPermissionDenied)
+		return err
+	case len(batch) == 1 && batch[0].index == noFate:
+		return err
+	case len(batch) == 1 && tooLarge:
+		w.fates[batch[0].index] = oversized
+		return nil
+	case len(batch) == 1:
+		w.fates[batch[0].index] = preempted
+		return nil
+	}
+	half := len(batch) / 2
+	if tooMany {
+		w.most = min(w.most, half)
+	}
+	err = w.write(ctx, batch[:half])
+	if err != nil {
+		return err
+	}
+	return w.write(ctx, batch[half:])
+}
+
+func (w *writer) send(ctx context.Context, batch []write) (applied bool, _ error) {
+	var conditions []clientv3.Cmp
+	var ops []clientv3.Op
+	for _, next := range batch {
+		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(next.key), "=", next.replaces))
+		op := clientv3.OpPut(next.key, next.value)
+		if next.index == noFate {
+			op = clientv3.OpDelete(next.key)
+		}
+		ops = append(ops, op)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	r, err := w.KV.Txn(ctx).If(conditions...).Then(ops...).Commit()
+	return err == nil && r.Succeeded, err
+}
+
+// noFate is the index of a deletion. What became of its key is evident from the cluster.
+const noFate = -1
+
+// prunes reports whether the job is to delete a key that the restore point lacks.
+func (j *PutBackJob) prunes(live *revision.KeyValue) bool {
+	return j.Prune && live.Lease == 0 && !IsOfSteward(live.Key)
+}
+
+// prune passes the deletions on. It reads the newest revision, so an interrupted run needs no note of its
+// progress. It takes no key that was written after the compared one, whose value a safety backup may lack.
+func (j *PutBackJob) prune(ctx context.Context, visit func(write) error) error {
+	if !j.Prune {
+		return nil
+	}
+	always := func(_, _ *revision.KeyValue) bool { return true }
+	for d, err := range query.Diff(j.Stored(ctx, j.Range), query.Live(ctx, j.KV, j.Range, 0), always) {
+		switch {
+		case err != nil, d.After == nil, d.After.ModRevision > j.Compared:
+		case belongsToKubernetes(d.After):
+			err = &KubernetesError{bytes.Clone(d.Key)}
+		case j.prunes(d.After):
+			err = visit(write{key: string(d.Key), replaces: d.After.ModRevision, index: noFate})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// countExtra counts a key that the restore point lacks, unless the job deletes it.
+func (c *comparison) countExtra(live *revision.KeyValue) {
+	switch {
+	case !c.prunes(live):
+		c.outcome.Extra.add(live.Key)
+	case live.ModRevision > c.Compared:
+		c.outcome.Concurrent.add(live.Key)
+	}
 }

@@ -3,16 +3,29 @@ package survivor
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/wait"
 )
@@ -245,4 +258,158 @@ func (p *InPlace) awaitLeader(ctx context.Context, j *journal) (int64, error) {
 				time.Since(began).Round(time.Second))
 		}
 	}
+}
+
+// directories returns the data directory, and that of the log if it is outside of it.
+func (p *InPlace) directories() []string {
+	if s := p.Source; s.WALDir != "" && !strings.HasPrefix(s.WALDir, s.Path+"/") {
+		return []string{s.Path, s.WALDir}
+	}
+	return []string{p.Source.Path}
+}
+
+// buildSuccessors copies a directory for etcd's user, with the whole log committed. So the original stays
+// unchanged, and root writes to no file that another user controls.
+func (p *InPlace) buildSuccessors(ctx context.Context, d *Directory, tag string) (err error) {
+	uid, gid, err := control.RunsAs(p.Control.Machine, p.Etcd)
+	if err != nil {
+		return err
+	}
+	size, err := d.size()
+	if err != nil {
+		return err
+	}
+	var copies, successors []string
+	for _, dir := range p.directories() {
+		next, failed := disk.SuccessorPath(dir, tag)
+		if failed != nil {
+			return failed
+		}
+		s, failed := rebuild.NewScratchDir(filepath.Dir(next), size+copyGrowth)
+		if failed != nil {
+			return fail.Hint(failed, "make room for a copy of "+dir+" on its disk")
+		}
+		defer s.Remove(&err)
+		copies, successors = append(copies, s.Beside(copyName)), append(successors, next)
+	}
+	copied := filesOf(copies[0], "")
+	if len(copies) > 1 {
+		copied.wal = copies[1]
+	} else if inside, ok := strings.CutPrefix(p.Source.WALDir, p.Source.Path); ok {
+		copied.wal = copies[0] + inside
+	}
+	if err := d.copyTo(ctx, copied); err != nil {
+		return err
+	}
+	if err := commitLast(copied); err != nil {
+		return err
+	}
+	for i, next := range successors {
+		if err := handOver(copies[i], next, uid, gid); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// handOver gives a private directory its owner and its name, durably.
+func handOver(dir, name string, uid, gid int) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	if err := fs.WalkDir(root.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		f, err := root.Open(path)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Chown(uid, gid), f.Sync(), f.Close()) //nolint:gosec // opened below root
+	}); err != nil {
+		return err
+	}
+	if err := plaintext.Publish(func() error { return os.Rename(dir, name) }); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(name))
+}
+
+// A journal exists from the moment at which the copy is complete until etcd is started without the flag.
+type journal struct {
+	Tag     string           `json:"tag"`
+	Cluster object.ClusterID `json:"cluster_id"`
+	Index   uint64           `json:"last_index"`
+	// Forced means that the copy is in place, and that etcd may have been started with the flag.
+	Forced bool     `json:"forced"`
+	Kept   []string `json:"kept"`
+}
+
+func (p *InPlace) journalPath() string {
+	return filepath.Join(p.State, "in-place-"+url.PathEscape(p.Etcd.Name)+".json")
+}
+
+// Interrupted reports whether Run resumes an earlier run.
+func (p *InPlace) Interrupted() (bool, error) {
+	j, err := p.readJournal()
+	return j != nil, err
+}
+
+// readJournal returns nil if there is nothing to resume. An etcd that is neither held nor forced may have run
+// for months since: the copy and the kept settings are stale then.
+func (p *InPlace) readJournal() (*journal, error) {
+	text, err := input.ReadFile(p.journalPath(), input.MaxFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	j := &journal{}
+	if err == nil {
+		err = json.Unmarshal(text, j)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the journal %s: %w", p.journalPath(), err)
+	}
+	next, err := disk.SuccessorPath(p.Source.Path, j.Tag)
+	if err != nil {
+		return nil, err
+	}
+	if !j.Forced && disk.Exists(filesOf(next, "").db) && disk.Exists(filesOf(p.Source.Path, "").db) {
+		return nil, nil // nothing was renamed yet, and a new copy cannot be stale
+	}
+	if p.Etcd.Held || j.Forced && p.Etcd.Value("force-new-cluster") != "" {
+		return j, nil
+	}
+	return nil, nil
+}
+
+func (p *InPlace) writeJournal(j *journal) error {
+	text, err := json.Marshal(j)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(p.journalPath(), text, 0o600)
+}
+
+func (p *InPlace) removeJournal() error {
+	if err := os.Remove(p.journalPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return atomicfile.SyncDir(p.State)
+}
+
+func (p *InPlace) lockJournal() (*os.File, error) {
+	dir, err := os.Open(p.State)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = dir.Close()
+		if errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, fail.Refused(errors.New("another steward is forcing etcd here"), "wait for it to end")
+		}
+		return nil, fmt.Errorf("lock %s: %w", p.State, err)
+	}
+	return dir, nil
 }

@@ -1,7 +1,10 @@
 package survivor
 
 import (
+	"bufio"
 	"cmp"
+	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -243,4 +246,116 @@ func (l *raftLog) dropCommitted() {
 func Committed(walDir string) uint64 {
 	log, _ := readLog(walDir, 0, Position{})
 	return log.commit
+}
+
+// span is the part of a log that has no gap, up to its last entry.
+type span struct {
+	after, end uint64     // it has the indexes above after, up to end
+	terms      []Position // the first entry of each term
+}
+
+// extend adds an entry, which replaces those from its index on.
+func (s *span) extend(p Position) {
+	if p.Index > s.end+1 || p.Index <= s.after {
+		s.after, s.terms = max(p.Index, 1)-1, nil
+	}
+	for len(s.terms) > 0 && s.terms[len(s.terms)-1].Index >= p.Index {
+		s.terms = s.terms[:len(s.terms)-1]
+	}
+	if len(s.terms) == 0 || s.terms[len(s.terms)-1].Term != p.Term {
+		s.terms = append(s.terms, p)
+	}
+	s.end = p.Index
+}
+
+// termAt returns the term of an entry; 0 if it is outside.
+func (s *span) termAt(index uint64) uint64 {
+	for _, first := range slices.Backward(s.terms) {
+		if first.Index <= index && index <= s.end {
+			return first.Term
+		}
+	}
+	return 0
+}
+
+func (s *span) has(p Position) bool { return s.termAt(p.Index) == p.Term }
+
+// continues reports whether the log has everything that happened after an index. A raft snapshot from the
+// leader stands for entries that it lacks.
+func (l *raftLog) continues(index uint64) bool {
+	return l.span.after <= index && !slices.ContainsFunc(l.snapshots, func(s Position) bool {
+		return s.Index > index && !l.span.has(s)
+	})
+}
+
+// isWhole reports whether the log begins with the cluster. That of a restored cluster also begins at index 1,
+// but with a raft snapshot from before the first election.
+func (l *raftLog) isWhole() bool {
+	restored := slices.ContainsFunc(l.snapshots, func(s Position) bool { return s.Term == 1 && s.Index > 0 })
+	return l.continues(0) && !restored
+}
+
+// again reads a log once more, and visits the entries of its span. The first reading has reported any damage.
+func (l *raftLog) again(ctx context.Context, dir string, visit func(*raftpb.Entry)) {
+	visited := l.span.after
+	reader := raftLog{visit: func(e *raftpb.Entry) error {
+		if e.GetIndex() > visited && l.span.has(Position{e.GetTerm(), e.GetIndex()}) {
+			visited = e.GetIndex()
+			visit(e)
+		}
+		return ctx.Err()
+	}}
+	_ = reader.read(dir)
+}
+
+// requests is again for the entries that do not change the members.
+func (l *raftLog) requests(ctx context.Context, dir string, visit func(index uint64, request []byte)) {
+	l.again(ctx, dir, func(e *raftpb.Entry) {
+		if e.GetType() == raftpb.EntryNormal {
+			visit(e.GetIndex(), e.GetData())
+		}
+	})
+}
+
+// A record of the log follows eight bytes whose lower seven are its length, and is padded to a multiple of
+// eight (server/v3 storage/wal/encoder.go).
+const (
+	frameBytes     = 8
+	frameLength    = 1<<56 - 1
+	mostStateBytes = 64
+)
+
+// checkRest reads what follows the log's apparent end. etcd takes zeros for the end, since that is what an
+// unfinished write leaves. But if a later record says that further entries were committed, a page was lost.
+func (l *raftLog) checkRest(rest io.Reader) error {
+	r := bufio.NewReaderSize(rest, 1<<20)
+	for {
+		b, err := r.Peek(frameBytes + mostStateBytes)
+		if len(b) <= frameBytes && errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		commit := commitOfFrame(b)
+		if commit > l.last.Index {
+			return fmt.Errorf("it has a hole after index %d, and index %d was committed", l.last.Index, commit)
+		}
+		_, _ = r.Discard(frameBytes) // Peek has read them
+	}
+}
+
+// commitOfFrame returns 0 unless a record of raft's state begins here.
+func commitOfFrame(b []byte) uint64 {
+	length, data := binary.LittleEndian.Uint64(b)&frameLength, b[frameBytes:]
+	if length == 0 || length > uint64(len(data)) {
+		return 0
+	}
+	var record walpb.Record
+	var state raftpb.HardState
+	if proto.Unmarshal(data[:length], &record) != nil || record.GetType() != wal.StateType ||
+		proto.Unmarshal(record.GetData(), &state) != nil {
+		return 0
+	}
+	return state.GetCommit()
 }

@@ -1,17 +1,25 @@
 package survivor
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-semver/semver"
+	"go.etcd.io/etcd/server/v3/embed"
+
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/platform"
 )
 
@@ -170,5 +178,82 @@ func (p *process) stop() error {
 	case <-time.After(stopWithin):
 		p.kill()
 		return fail.Hint(fmt.Errorf("etcd did not stop within %v", stopWithin), "check the disk")
+	}
+}
+
+// engine is an etcd program.
+type engine struct {
+	path    string
+	version *semver.Version
+	own     []string // arguments with which this program calls Serve; nil for a stock etcd
+}
+
+// findEngine returns the first program that can read the log of an etcd of this version.
+func findEngine(ctx context.Context, o Options, version string) (engine, error) {
+	e, err := control.FindProgram(ctx, o.Programs, o.Own, version)
+	return engine{e.Path, e.Version, e.Own}, err
+}
+
+// Boot starts etcd in quarantine on a disposable data directory, as a cluster of one, and stops it once it
+// has committed a request. It uses the first of o.Programs that runs, or else o.Own, and returns its version.
+// The directory must be called "data", and its parent must be private: it gets etcd's sockets and log.
+func Boot(ctx context.Context, o Options, dataDir, member string) (version string, err error) {
+	dir, name := filepath.Split(dataDir)
+	if name != copyName {
+		return "", fmt.Errorf("boot %s: the directory is not called %q", dataDir, copyName)
+	}
+	e, err := findEngine(ctx, o, "")
+	if err != nil {
+		return "", err
+	}
+	log, err := os.Create(filepath.Join(dir, "etcd.log"))
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = log.Close() }()
+	if err := e.force(ctx, dir, member, log); err != nil {
+		text, _ := os.ReadFile(log.Name())
+		return "", fmt.Errorf("%w: %.300s", err, lastWords(text))
+	}
+	return e.version.String(), nil
+}
+
+// fatalLine matches the lines that a stack trace or the usage follows.
+var fatalLine = regexp.MustCompile(`^panic: |"level":"fatal"|^invalid value |^flag provided but not defined`)
+
+// lastWords returns the line of etcd's log that says why it ended.
+func lastWords(log []byte) (last []byte) {
+	for line := range bytes.Lines(log) {
+		if line = bytes.TrimSpace(line); len(line) > 0 {
+			last = line
+		}
+		if fatalLine.Match(line) {
+			break
+		}
+	}
+	return last
+}
+
+// Serve replays the log of the copy in the working directory with the etcd that is part of this program, and
+// returns when its database includes all of it. etcd can end the process, so call it in a child process only:
+// that of [Options.Own].
+func Serve(ctx context.Context, name string) error {
+	c := embed.NewConfig()
+	c.Name, c.Dir, c.ForceNewCluster = name, copyName, true
+	c.ListenPeerUrls, c.ListenClientUrls = nil, nil
+	c.TickMs, c.ElectionMs, c.UnsafeNoFsync = heartbeatMs, electionMs, true
+	c.LogOutputs = []string{"stderr"}
+	e, err := embed.StartEtcd(c)
+	if err != nil {
+		return fmt.Errorf("start etcd: %w", err)
+	}
+	defer e.Close()
+	select {
+	case <-e.Server.ReadyNotify():
+		return nil
+	case <-e.Server.StopNotify():
+		return errors.New("etcd stopped while it was starting")
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -1,6 +1,7 @@
 package survivor
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,6 +11,8 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
 	"etcd-steward/restore/survivor/salvage"
 )
@@ -228,4 +231,136 @@ func (c *Case) newFile(name string, space int64) (string, error) {
 	}
 	c.scratch = append(c.scratch, s)
 	return s.Beside(name), nil
+}
+
+// combine gives each damaged directory the database of the newest snapshot or sound member that its log
+// continues. The result takes the place of the directory, and of such a snapshot.
+func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, error) {
+	snapshots := slices.DeleteFunc(slices.Clone(all), (*Directory).isHarmed)
+	slices.SortStableFunc(snapshots, func(a, b *Directory) int { return b.Applied.Compare(a.Applied) })
+	var used []*Directory
+	for i, d := range all {
+		if d.wal == "" || d.Damage+d.Doubt+d.Flaw == "" {
+			continue
+		}
+		for _, s := range snapshots {
+			if !d.isHarmed() && s.Applied.Index <= d.Applied.Index { // its own database is better
+				continue
+			}
+			if s.wal != "" && !d.goesBeyond(s) {
+				continue
+			}
+			both := &Directory{
+				Path: d.Path, Base: s.Path, Archived: d.Archived, files: files{s.db, d.wal}, stop: d.stop,
+				replaced: d.servedFile(),
+			}
+			err := both.read(ctx, c)
+			if err != nil {
+				return nil, err
+			}
+			reached, err := d.reached(ctx)
+			if err != nil {
+				return nil, err
+			}
+			why := both.whyUnrelated(reached)
+			if why == "" {
+				all[i], used = both, append(used, s)
+				break
+			}
+			d.Unused = append(d.Unused, "its log cannot be applied to "+s.Path+": "+why)
+		}
+	}
+	return slices.DeleteFunc(all, func(d *Directory) bool { return d.wal == "" && slices.Contains(used, d) }), nil
+}
+
+// goesBeyond reports whether a damaged member's log ends after all that a sound member has.
+func (d *Directory) goesBeyond(sound *Directory) bool {
+	if d.wal == "" || !d.isHarmed() {
+		return false
+	}
+	log, _ := readLog(d.wal, 0, Position{}) // a damaged one counts as far as it goes
+	isOwn := sound.Cluster == 0 || object.ClusterID(log.cluster) == sound.Cluster
+	return isOwn && (log.last.Compare(sound.newest()) > 0 || d.Applied.Compare(sound.newest()) > 0)
+}
+
+// reached returns the last index that the database has included, also if it cannot be opened.
+func (d *Directory) reached(ctx context.Context) (uint64, error) {
+	if d.Damage == "" {
+		return d.Applied.Index, nil
+	}
+	return salvage.LastIndex(ctx, d.db)
+}
+
+// whyUnrelated returns "" if the log continues the database. IDs, terms and indexes do not show that: a cluster
+// that is created again has the same ones.
+func (d *Directory) whyUnrelated(reached uint64) string {
+	switch {
+	case d.Damage+d.Flaw != "":
+		return d.Damage + d.Flaw
+	case d.Last.Index < reached:
+		return "the log ends before the damaged database"
+	case d.Doubt != "":
+		return "they have different histories"
+	case !d.confirmed:
+		return "the log does not show where the snapshot ends"
+	}
+	return ""
+}
+
+// comparedRecords is more than one, since a few keys take most writes of a cluster.
+const comparedRecords = 64
+
+// checkSameOutcomes compares a replayed database with the last records of the damaged one that it replaces.
+// If etcd has run on wrong data, conditions held there that fail on the whole data, or the other way round.
+func (r *Result) checkSameOutcomes(ctx context.Context, replayed, force string) error {
+	best := r.Best()
+	if best.replaced == "" {
+		return nil
+	}
+	var at revision.Revision
+	err := dbfile.Read(best.replaced, func(served *dbfile.File) error {
+		return dbfile.Read(replayed, func(f *dbfile.File) (err error) {
+			at, err = lastDifference(ctx, served, f)
+			return err
+		})
+	})
+	if err != nil || at == 0 {
+		return err
+	}
+	r.Complete, r.Missing = false, fmt.Sprintf("etcd has accepted writes on the damaged data, and some have "+
+		"another outcome on the whole data (revision %d differs). Writes since the damage may be missing", at)
+	if force != "" {
+		return nil
+	}
+	return fail.New(fail.Wanting, fmt.Errorf("%s: %s", best.Path, r.Missing),
+		`all earlier data can be saved; to accept that, repeat the command with --force "REASON"`)
+}
+
+// lastDifference returns a revision in which the two have changed different keys; 0 if there is none. Values
+// are not compared, since those of the damaged file may be torn.
+func lastDifference(ctx context.Context, served, replayed *dbfile.File) (at revision.Revision, err error) {
+	last, _, err := served.Revisions()
+	if err != nil {
+		return 0, err
+	}
+	_, compacted, err := replayed.Revisions()
+	if err != nil {
+		return 0, err
+	}
+	compared := 0
+	err = served.Records(ctx, compacted+1, last, true, func(s revision.Record) (bool, error) {
+		key, _ := s.Key() // a torn record has none
+		same := len(key) == 0
+		err := replayed.Records(ctx, s.Revision, s.Revision, true, func(r revision.Record) (bool, error) {
+			other, err := r.Key()
+			same = same || bytes.Equal(key, other)
+			return !same, err
+		})
+		if !same {
+			at = s.Revision
+		}
+		compared++
+		return same && compared < comparedRecords, err
+	})
+	return at, err
 }

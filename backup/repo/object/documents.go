@@ -170,3 +170,45 @@ func Unusable(err error) bool {
 	of := []error{ErrDamaged, ErrNewerFormat, store.NotFound, store.Damaged, store.Denied, store.Invalid}
 	return !IsRefusal(err) && slices.ContainsFunc(of, func(kind error) bool { return errors.Is(err, kind) })
 }
+
+// ReadDated is ReadVersion for documents that are polled: on S3 it takes one request. now is the time of the
+// store's answer; zero if it is unknown.
+func (d *Documents) ReadDated(ctx context.Context, key string) (doc []byte, info store.Info, now time.Time,
+	err error,
+) {
+	got, err := store.GetDated(ctx, d.Store, key)
+	d.noteWithheld(key, err)
+	switch {
+	case errors.Is(err, store.NotFound):
+		return nil, info, now, nil
+	case err != nil && !errors.Is(err, store.Unreadable):
+		return nil, info, now, fmt.Errorf("read %s: %w", key, err)
+	case got != nil:
+		doc, err = io.ReadAll(io.LimitReader(got, MaxDocument+1))
+		if errors.Join(err, got.Close()) == nil {
+			return doc, got.Info, got.Now, d.CheckVersion(ctx, key, doc, got.Info.Modified)
+		}
+	}
+	doc, info, err = d.ReadVersion(ctx, key)
+	return doc, info, now, err
+}
+
+func (d *Documents) noteWithheld(key string, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case !errors.Is(ExceptRefusal(err), store.Unreadable):
+		delete(d.withheld, key)
+	case d.withheld == nil:
+		d.withheld = map[string]error{key: err}
+	default:
+		d.withheld[key] = err
+	}
+}
+
+// Withheld returns the store's refusal if the last ReadVersion of a key gave an empty document in its place.
+func (d *Documents) Withheld(key string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.withheld[key]
+}

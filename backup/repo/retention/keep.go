@@ -8,7 +8,9 @@ import (
 	"regexp"
 	"slices"
 	"time"
+	"unicode/utf8"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -161,3 +163,112 @@ func NoteRelease(ctx context.Context, d *object.Documents, id object.SnapshotID,
 
 // IsRelease reports whether NoteRelease has stored the keep.
 func (k Keep) IsRelease() bool { return k.ID != "" && k.Until.Equal(k.At) }
+
+const (
+	keepKind   = "keep"
+	keepFormat = 1
+
+	// KeepNoteMax is the most characters of a note.
+	KeepNoteMax = 200
+)
+
+type keepNote struct {
+	Note string `json:"note"`
+}
+
+// KeepsInForce returns one keep for each backup that is kept now, the newest backup first. It has the end of the
+// backup's longest keep, and the newest note.
+func KeepsInForce(ctx context.Context, d *object.Documents, now time.Time) (kept []Keep, _ error) {
+	all, err := ListKeeps(ctx, d, "")
+	for _, k := range slices.Backward(all) {
+		if k.Until.After(now) && k.counts(d) && (kept == nil || kept[len(kept)-1].ID != k.ID) {
+			kept = append(kept, k)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Keep) int { return a.At.Compare(b.At) })
+	for _, k := range all {
+		i := slices.IndexFunc(kept, func(longest Keep) bool { return longest.ID == k.ID })
+		if i < 0 || !k.Until.After(now) || !k.counts(d) {
+			continue
+		}
+		if text, doc := k.readNote(ctx, d); text != "" || doc == nil && kept[i].Note == "" {
+			kept[i].Note, kept[i].NoteLost = text, doc == nil
+		}
+	}
+	return kept, err
+}
+
+// readNote returns the note and its document; nil unless the signer of the name has signed that too.
+func (k Keep) readNote(ctx context.Context, d *object.Documents) (text string, doc []byte) {
+	var n keepNote
+	doc, err := d.Read(ctx, k.key)
+	if err != nil || object.Unseal(keepKind, keepFormat, doc, &n) != nil || utf8.RuneCountInString(n.Note) > KeepNoteMax {
+		return "", nil
+	}
+	judge := &object.Documents{Cluster: d.Cluster, Trust: &trust.Policy{Ring: new(trust.Ring)}}
+	v, _ := judge.Judge(ctx, trust.Host, k.key, doc, k.At)
+	if v.State == trust.Forged || v.Key != k.Signed.Key {
+		return "", nil
+	}
+	return n.Note, doc
+}
+
+// CopyKeeps gives another repository the running keeps of some backups, whoever signed them: the machine that
+// prunes there judges them. With resign, this machine signs those of trusted hosts, as a rekey does.
+func CopyKeeps(ctx context.Context, from, to *object.Documents, backups []repo.Entry, resign bool) error {
+	all, err := ListKeeps(ctx, from, "")
+	if len(all) == 0 {
+		return err
+	}
+	there, err := ListKeeps(ctx, to, "")
+	for _, k := range all {
+		if err == nil && k.Until.After(time.Now()) &&
+			slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.ID == k.ID }) &&
+			!slices.ContainsFunc(there, func(has Keep) bool { return has.key == k.key }) {
+			err = k.copyTo(ctx, from, to, resign)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("copy the keeps of backups to %s: %w", to.Store, err)
+	}
+	return nil
+}
+
+func (k Keep) copyTo(ctx context.Context, from, to *object.Documents, resign bool) (err error) {
+	var doc []byte
+	if k.Note, doc = k.readNote(ctx, from); resign && k.Signed.State == trust.Trusted {
+		// The original follows, since the machine that prunes there may trust only its signer.
+		if err := PutKeep(ctx, to, k); err != nil {
+			return err
+		}
+	}
+	if doc == nil { // the name alone keeps the backup, and a verification of the copy must find no damage
+		doc, err = object.Seal(keepKind, keepFormat, keepNote{})
+	}
+	if err == nil {
+		_, err = to.Write(ctx, k.key, doc, store.PutOptions{})
+	}
+	return err
+}
+
+// untilReleased marks the keep of a file whose date is a guess.
+var untilReleased = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// isOfGuess reports whether KeepGuesses has stored the keep. This release ignores it: it judges the date itself,
+// which a later import can correct.
+func (k Keep) isOfGuess() bool { return k.Until.Equal(untilReleased) }
+
+// KeepGuesses keeps imported files from the prunes of releases up to 0.7, which take a guess for a date.
+func KeepGuesses(ctx context.Context, d *object.Documents, files ...object.SnapshotID) error {
+	if len(files) == 0 || d.Trust == nil || d.Trust.Signer == nil {
+		return nil
+	}
+	all, err := ListKeeps(ctx, d, "")
+	for _, id := range files {
+		isDecided := func(k Keep) bool { return k.ID == id && (k.isOfGuess() || k.IsRelease()) }
+		if err == nil && !slices.ContainsFunc(all, isDecided) {
+			err = PutKeep(ctx, d, Keep{ID: id, At: time.Now(), Until: untilReleased, Note: "its date is a guess"})
+		}
+	}
+	return err
+}

@@ -244,3 +244,82 @@ func (ps PrunePlans) unlocked(ctx context.Context, key string, now time.Time, re
 	}
 	return err == nil, err
 }
+
+const (
+	// abandonedAfter is the age at which an unfinished plan is no longer executed. Without that bound, a plan
+	// that no prune finishes, such as a damaged one, would be in the way for ever.
+	abandonedAfter = 24 * time.Hour
+	// sparedFor is well within the hour for which the retention keeps every backup, by the clock of the plan.
+	sparedFor = 30 * time.Minute
+)
+
+// Removing reports whether a prune may be removing a backup without seeing a keep that is stored by now.
+//
+// This needs no lock. A prune stores its plan and then lists the keeps; a person stores a keep and then lists
+// the plans. So at least one sees the other's object. The backup role can list plans, but cannot read them.
+func (ps PrunePlans) Removing(ctx context.Context, id object.SnapshotID, now time.Time) (bool, error) {
+	stored, err := object.ListNamed(ctx, ps.docs, object.PlansPrefix, object.ParsePlanKey)
+	if err != nil {
+		return false, err
+	}
+	for _, plan := range stored {
+		if now.Sub(plan.Modified) > abandonedAfter {
+			continue
+		}
+		switch _, err := ps.docs.Store.Head(ctx, prunedKey(plan.ID)); {
+		case err == nil:
+			continue
+		case !errors.Is(err, store.NotFound):
+			return false, err
+		}
+		p, err := ps.Read(ctx, plan.ID)
+		if err != nil && object.SnapshotID(plan.ID).Time().Sub(id.Time()) > sparedFor ||
+			err == nil && slices.ContainsFunc(p.Remove, func(rm Removal) bool { return rm.ID == id }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// planAge is how long a finished plan stays. It names every segment that it removes: up to 2 MB for a day.
+const planAge = 30 * 24 * time.Hour
+
+// Expire removes old finished plans, unless the store forbids that.
+func (ps PrunePlans) Expire(ctx context.Context, now time.Time) error {
+	finished, err := object.ListNamed(ctx, ps.docs, prunedPrefix, func(key string) (object.SnapshotID, error) {
+		return object.ParseDocumentKey(key, prunedPrefix, object.ParseSnapshotID,
+			func(id object.SnapshotID) string { return prunedKey(string(id)) })
+	})
+	if err != nil {
+		return err
+	}
+	for _, mark := range finished {
+		if now.Sub(mark.ID.Time()) < planAge {
+			continue
+		}
+		// The mark is last: without it, the plan would be resumed.
+		for _, key := range []string{object.PlanKey(string(mark.ID)), mark.Key} {
+			err := ps.docs.Store.Delete(ctx, key)
+			if errors.Is(err, store.Denied) || errors.Is(err, store.Locked) {
+				return nil
+			}
+			if err != nil {
+				return fmt.Errorf("remove prune plan %s: %w", mark.ID, err)
+			}
+		}
+	}
+	return nil
+}
+
+// LockedUntil returns when an object's lock ends; zero if the object has none that still counts.
+func LockedUntil(ctx context.Context, s store.Store, key string, now time.Time) (time.Time, error) {
+	info, err := s.Head(ctx, key)
+	// A janitor cannot read data. The store's Delete checks the lock.
+	if errors.Is(err, store.NotFound) || errors.Is(err, store.Denied) {
+		return time.Time{}, nil
+	}
+	if err != nil || !info.RetainUntil.After(now.Add(-object.SkewMax)) {
+		return time.Time{}, err
+	}
+	return info.RetainUntil, nil
+}

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -257,3 +260,165 @@ func (ps PrunePlans) storedAs(ctx context.Context, p *PrunePlan) error {
 }
 
 func prunedKey(id string) string { return prunedPrefix + id + ".json" }
+
+// KitRemoval is one version of a host's node kit that a plan removes.
+type KitRemoval struct {
+	Host string            `json:"host"`
+	ID   object.SnapshotID `json:"id"`
+	// Keys of the objects: the manifest first, without which it is no kit.
+	Keys  []string `json:"keys"`
+	Bytes int64    `json:"bytes"`
+	Why   string   `json:"why"`
+}
+
+// AddKits adds removals of node kits to a plan, up to its maximum, and returns their number.
+func (p *PrunePlan) AddKits(all []KitRemoval) int {
+	p.Kits = all[:min(len(all), planMax)]
+	return len(p.Kits)
+}
+
+// validateKits checks that a plan names only the objects of these kits.
+func (p *PrunePlan) validateKits() error {
+	if len(p.Kits) > planMax {
+		return fmt.Errorf("prune plan %s: %d node kits, more than %d", p.ID, len(p.Kits), planMax)
+	}
+	for _, rm := range p.Kits {
+		for i, key := range rm.Keys {
+			n, err := object.ParseKitKey(key)
+			if err != nil || n.Host != rm.Host || n.ID != rm.ID || n.Manifest && i > 0 {
+				return fmt.Errorf("prune plan %s: object %q does not belong to node kit %s of %s", p.ID, key,
+					rm.ID, rm.Host)
+			}
+		}
+	}
+	return nil
+}
+
+// removeKits removes a plan's node kits. What an interrupted prune leaves, the next one decides about.
+func (ps PrunePlans) removeKits(ctx context.Context, p *PrunePlan, o ExecuteOptions) (gone int, bytes int64,
+	err error,
+) {
+	for _, rm := range p.Kits {
+		all := true
+		for _, key := range rm.Keys {
+			res, err := ps.removeSegment(ctx, key, o.Now)
+			if err != nil {
+				return gone, bytes, err
+			}
+			if all = res.Gone; !all {
+				break // the store has locked it
+			}
+		}
+		if all {
+			gone++
+			bytes += rm.Bytes
+		}
+	}
+	return gone, bytes, nil
+}
+
+// SegmentsRemoved is the result of a plan for its segments.
+type SegmentsRemoved struct {
+	Gone  int   `json:"gone"`
+	Bytes int64 `json:"bytes"`
+	// Locked is the number of segments that the store has locked, the last one until LockedUntil.
+	Locked      int       `json:"locked,omitempty"`
+	LockedUntil time.Time `json:"locked_until,omitzero"`
+}
+
+// AddSegments adds removals of segments to a plan, up to its maximum, and returns their number. segs are
+// oldest first; why returns the reason of each.
+func (p *PrunePlan) AddSegments(segs []object.Segment, why func(object.Segment) string) int {
+	segs = segs[:min(len(segs), PlanSegmentsMax)]
+	for _, s := range segs {
+		w := why(s)
+		if n := len(p.Segments); n == 0 || p.Segments[n-1].Timeline != s.Timeline ||
+			p.Segments[n-1].Why != w {
+			p.Segments = append(p.Segments, SegmentRemoval{Timeline: s.Timeline, Why: w})
+		}
+		last := &p.Segments[len(p.Segments)-1]
+		last.Keys = append(last.Keys, s.Key)
+		last.Bytes += s.Size
+	}
+	return len(segs)
+}
+
+// validateSegments checks that a plan names only segments.
+func (p *PrunePlan) validateSegments() error {
+	n := 0
+	for _, rm := range p.Segments {
+		n += len(rm.Keys)
+		for _, key := range rm.Keys {
+			s, err := object.ParseSegmentKey(key)
+			if err != nil || s.Timeline != rm.Timeline {
+				return fmt.Errorf("prune plan %s: object %q is not a segment of timeline %s", p.ID, key,
+					rm.Timeline)
+			}
+		}
+	}
+	if n > PlanSegmentsMax {
+		return fmt.Errorf("prune plan %s: %d segments, more than %d", p.ID, n, PlanSegmentsMax)
+	}
+	return nil
+}
+
+// removeWorkers is how many segments are removed at once.
+const removeWorkers = 16
+
+// removeSegments removes a plan's segments. Each removal is a single step, so an interrupted prune leaves
+// nothing to finish.
+func (ps PrunePlans) removeSegments(ctx context.Context, p *PrunePlan, o ExecuteOptions) (SegmentsRemoved, error) {
+	var out SegmentsRemoved
+	for _, rm := range p.Segments { // oldest first
+		all, err := ps.removeKeys(ctx, rm.Keys, o)
+		for _, res := range all {
+			if res.Gone {
+				out.Gone++
+				// a role without the right to read data does not know the size of each
+				out.Bytes += rm.Bytes / int64(len(rm.Keys))
+				continue
+			}
+			out.Locked++
+			if res.LockedUntil.After(out.LockedUntil) {
+				out.LockedUntil = res.LockedUntil
+			}
+		}
+		if err != nil {
+			return out, err
+		}
+	}
+	return out, nil
+}
+
+// removeKeys returns the results, also those before an error.
+func (ps PrunePlans) removeKeys(ctx context.Context, keys []string, o ExecuteOptions) ([]Removed, error) {
+	var mu sync.Mutex
+	var all []Removed
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(removeWorkers)
+	for _, key := range keys {
+		g.Go(func() error {
+			res, err := ps.removeSegment(gctx, key, o.Now)
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, res)
+			if report := o.ReportSegment; report != nil {
+				report()
+			}
+			return nil
+		})
+	}
+	err := g.Wait()
+	return all, err
+}
+
+func (ps PrunePlans) removeSegment(ctx context.Context, key string, now time.Time) (res Removed, err error) {
+	if ok, err := ps.unlocked(ctx, key, now, &res); err != nil || !ok {
+		return res, err
+	}
+	res.Gone, err = ps.deleteUnlocked(ctx, key, &res)
+	return res, err
+}

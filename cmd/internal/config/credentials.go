@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/host"
@@ -182,4 +183,18 @@ func (c *Config) KeysVariable() string {
 func isBlank(file string) bool {
 	text, err := conf.Tree("/").Read(file)
 	return errors.Is(err, os.ErrNotExist) || err == nil && len(bytes.TrimSpace(text)) == 0
+}
+
+// CredentialFacts contain no secret.
+type CredentialFacts struct {
+	// Unused are the names of the credentials that the configuration has no use for.
+	Unused []string
+	Tokens []SASToken
+}
+
+// A SASToken is a SAS token with a date.
+type SASToken struct {
+	Copy string // "" for the store in use
+	File string // that a person replaces
+	End  time.Time
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/conf"
+	"etcd-steward/internal/probe"
 )
 
 // detect sets missing endpoints. Client files are used only for this machine's endpoint or one that a flag or
@@ -122,4 +124,28 @@ func DaemonClusters(m *host.Machine) (all []host.DaemonCluster) {
 		all = append(all, host.DaemonCluster{Name: cl.Name, Endpoints: cl.Endpoints, TLS: cl.TLS})
 	}
 	return all
+}
+
+// localEtcds returns what the settings of a machine's etcds add to their answers.
+func localEtcds(m *host.Machine) (all []probe.Local) {
+	for _, e := range m.Etcds {
+		if e.Unclear == nil {
+			all = append(all, localEtcd(e.Settings))
+		}
+	}
+	if m.Owner != nil && m.Owner.Settings != nil {
+		all = append(all, localEtcd(m.Owner.Settings))
+	}
+	return all
+}
+
+func localEtcd(s conf.Settings) probe.Local {
+	l := probe.Local{ClientURLs: conf.SplitList(cmp.Or(s["listen-client-urls"].Value, "http://localhost:2379"))}
+	for _, flag := range []string{"listen-client-http-urls", "listen-metrics-urls"} {
+		l.WebURLs = append(l.WebURLs, conf.SplitList(s[flag].Value)...)
+	}
+	if quota := s.Quota(); quota != conf.NoQuota {
+		l.Quota = int64(quota)
+	}
+	return l
 }

@@ -3,18 +3,27 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
 	"etcd-steward/membership/pki/check"
 )
 
@@ -195,4 +204,113 @@ func (w *watcher) leadsHere(v *probe.View) bool {
 		}
 	}
 	return !any || leader == 0
+}
+
+// surroundings are what the last survey has shown about the place of the daemon.
+type surroundings struct {
+	use    recovery.Use
+	inPods bool // the members run in other pods
+	// hadEtcd reports that any survey found a unit or a manifest of etcd here, and hasEtcd that the last did.
+	hadEtcd, hasEtcd bool
+}
+
+// keepPlace notes where the members run.
+func (c *clusterState) keepPlace(p membership.Place) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.place = p
+}
+
+// lastSurroundings returns the zero value if h is nil.
+func (h *healthState) lastSurroundings() surroundings {
+	if h == nil || h.around.Load() == nil {
+		return surroundings{}
+	}
+	return *h.around.Load()
+}
+
+// lostEtcd reports whether this machine's etcd was taken away, as `kubeadm reset` does.
+func (h *healthState) lostEtcd() bool {
+	s := h.lastSurroundings()
+	return s.hadEtcd && !s.hasEtcd
+}
+
+// noteSurroundings follows a survey.
+func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) {
+	s := surroundings{hasEtcd: w.machine != nil && len(w.machine.Etcds) > 0}
+	s.inPods = in.Place.Pods != nil
+	s.hadEtcd = s.hasEtcd || w.state.lastSurroundings().hadEtcd
+	if w.machine != nil {
+		s.use = recovery.UseOfRecover(in, found)
+	}
+	w.state.around.Store(&s)
+}
+
+// firstAdvice returns the advice of a finding for the pages. h can be nil.
+func (h *healthState) firstAdvice(f health.Finding) hint.Text {
+	return recovery.FirstAdvice(f, h.lastSurroundings().use, hint.F("as root on a master: {steward recover}"))
+}
+
+// oneCommand returns the advice of a finding for a message, which leaves any choice between commands to
+// `steward health`. h can be nil.
+func (h *healthState) oneCommand(f health.Finding) string {
+	next := h.firstAdvice(f).Parsed()
+	n := len(next.Lines())
+	if n == 1 || n == 0 && h.lastSurroundings().inPods && !next.IsZero() {
+		return next.String()
+	}
+	return hint.F("{steward health}").String()
+}
+
+// knownMembersMax bounds the file of a memberMemory.
+const knownMembersMax = 1 << 20
+
+// A memberMemory has the members' client URLs across restarts. A daemon often starts while its own etcd is
+// down, and would otherwise take the whole cluster for dead.
+type memberMemory struct {
+	path      string // "" if the cluster keeps nothing on disk
+	endpoints []string
+}
+
+type knownMembers struct {
+	// Endpoints have led to the members. Other endpoints may be those of another cluster.
+	Endpoints  []string `json:"endpoints"`
+	ClientURLs []string `json:"client_urls"`
+}
+
+func (c *cluster) memberMemory() memberMemory {
+	if c.memoryFile == "" {
+		return memberMemory{}
+	}
+	return memberMemory{strings.TrimSuffix(c.memoryFile, ".json") + ".members", c.members.Endpoints}
+}
+
+// recall returns nothing if the file is missing, damaged or about other endpoints.
+func (m memberMemory) recall(context.Context) []string {
+	f, err := os.Open(m.path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	var known knownMembers
+	err = json.NewDecoder(io.LimitReader(f, knownMembersMax)).Decode(&known)
+	if err != nil || !slices.Equal(known.Endpoints, m.endpoints) {
+		return nil
+	}
+	return known.ClientURLs
+}
+
+func (m memberMemory) remember(ctx context.Context, urls []string) error {
+	if m.path == "" || len(urls) == 0 || slices.Equal(urls, m.recall(ctx)) {
+		return nil
+	}
+	text, err := json.Marshal(knownMembers{m.endpoints, urls})
+	if err != nil {
+		return err
+	}
+	err = os.MkdirAll(filepath.Dir(m.path), 0o700)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(m.path, text, 0o600)
 }

@@ -2,11 +2,14 @@ package daemon
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -166,4 +169,73 @@ func (s *server) run(ctx context.Context) error {
 	}
 	s.serving.Wait()
 	return err
+}
+
+// guard protects the pages from DNS rebinding, where a web page makes its own name resolve to this machine.
+// Only requests for names of this machine are served. Addresses are safe, and so are requests without a Host:
+// browsers always send one, health checks of load balancers (HTTP/1.0) often do not.
+func guard(names func() []string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if r.Host != "" && !isNamed(r.Host, names()) {
+			http.Error(w, "unknown host name: add it to listen_names in /etc/steward/steward.yaml",
+				http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// isNamed reports whether a Host header is an address, loopback's name, this host's own, or one of names.
+func isNamed(host string, names []string) bool {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	host = strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
+	if net.ParseIP(host) != nil || host == "localhost" {
+		return true
+	}
+	own, err := os.Hostname()
+	return err == nil && own != "" && host == strings.ToLower(own) ||
+		host != "" && slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, host) })
+}
+
+// answersTo returns the accepted names: the configured ones, and the host of the listen address.
+func answersTo(listen string, names []string) []string {
+	if host, _, err := net.SplitHostPort(listen); err == nil && host != "" {
+		names = append(slices.Clone(names), host)
+	}
+	return names
+}
+
+// maxConnections bounds the memory and the file descriptors that HTTP clients take from the backups.
+const maxConnections = 256
+
+// connections closes the least recently used connection to make room for a new one. Refusing the new one
+// would let idle clients lock the health checks out.
+type connections struct {
+	mu   sync.Mutex
+	open []net.Conn // the least recently used first
+}
+
+// track is a server's ConnState.
+func (c *connections) track(conn net.Conn, state http.ConnState) {
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn() // closing a TLS connection can wait for the client
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i := slices.Index(c.open, conn); i >= 0 {
+		c.open = slices.Delete(c.open, i, i+1)
+	} else if state != http.StateNew {
+		return // it was closed here
+	}
+	if state == http.StateClosed || state == http.StateHijacked {
+		return
+	}
+	if len(c.open) == maxConnections {
+		_ = c.open[0].Close()
+		c.open = slices.Delete(c.open, 0, 1)
+	}
+	c.open = append(c.open, conn)
 }

@@ -1,13 +1,21 @@
 package daemon
 
 import (
+	"context"
+	"errors"
+	"os"
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/version"
 )
 
@@ -217,4 +225,47 @@ func truth(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// reason returns the label under which a failure is counted, from a fixed set.
+func reason(err error) string {
+	var st *store.Error
+	switch {
+	case errors.Is(err, coord.ErrLeaseLost):
+		return "lease-lost"
+	case fail.ExitCode(err) == fail.Unsafe:
+		return "refused"
+	case fail.ExitCode(err) == fail.Wanting:
+		return "found-wanting"
+	case errors.As(err, &st):
+		return "store-" + kindLabel(st.Kind)
+	case errors.Is(err, syscall.ENOSPC):
+		return "disk-full"
+	case errors.Is(err, os.ErrPermission):
+		return "permission"
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+		return "timeout"
+	}
+	var etcd *etcdError
+	if errors.As(err, &etcd) {
+		return "etcd"
+	}
+	return "other"
+}
+
+// etcdError marks a failure between etcd and the spool.
+type etcdError struct{ error }
+
+// Unwrap returns the cause.
+func (e *etcdError) Unwrap() error { return e.error }
+
+// kindLabel returns a kind of store error as a label: "access-denied".
+func kindLabel(k store.Kind) string { return strings.ReplaceAll(string(k), " ", "-") }
+
+// hintOf returns the next step after err, or "".
+func hintOf(err error) string {
+	if h := fail.HintOf(err); h != "" {
+		return h
+	}
+	return store.HintFor(err)
 }

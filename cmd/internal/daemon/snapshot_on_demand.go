@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -11,6 +12,10 @@ import (
 	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/wait"
+	"etcd-steward/membership"
 )
 
 // demand is a full snapshot that the change log needs before the next scheduled one.
@@ -164,4 +169,145 @@ func kinds(all []demand) (out []string) {
 		out = append(out, string(d.kind))
 	}
 	return out
+}
+
+// logEndLost reports whether damage or a gap lies after the newest backup. Then all that is recorded until
+// the next snapshot is useless. Damage that a later snapshot did not get past is no reason for yet another
+// one.
+func logEndLost(b health.Backup) bool {
+	return len(b.Gaps) > 0 && b.Gaps[0].Open ||
+		len(b.DamagedLog) > 0 && b.DamagedLog[0].Last > b.NewestRevision &&
+			b.DamagedLog[0].Found.After(b.Newest)
+}
+
+// demandRepair demands a snapshot if the store has lost or damaged segments, which no recorder notices.
+func (c *cluster) demandRepair(h holding) {
+	if !logEndLost(h.backup) || c.state.demands.pending() {
+		return
+	}
+	// Any later snapshot will do, also one that another master is taking now.
+	after := h.backup.Newest
+	if d := h.backup.Damaged; len(d) > 0 && d[0].ID > h.backup.NewestID {
+		after = object.SnapshotID(d[0].ID).Time()
+	}
+	c.changes.countSignal(recorder.Signal{Kind: recorder.SignalDamaged, NeedFull: true})
+	c.state.demands.add(demand{
+		kind: recorder.SignalDamaged, timeline: h.newest.Timeline, at: after.Add(time.Millisecond),
+	})
+}
+
+// awaitsSnapshot reports whether the end of the change log cannot be restored until the next snapshot.
+func (c *clusterState) awaitsSnapshot() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changes != nil && c.changes.isBroken() || logEndLost(c.held.backup)
+}
+
+// demandDisarmed is the reason for a snapshot without an alarm that has ended.
+const demandDisarmed recorder.SignalKind = "disarmed"
+
+// demandAfterAlarm demands a snapshot once the alarm CORRUPT of the newest one has ended. Until then, every
+// restored cluster would have that alarm, and refuse writes.
+func (c *cluster) demandAfterAlarm() {
+	m := c.state.lastHeld().newest
+	if m == nil || !slices.Contains(m.Database.Alarms, "CORRUPT") || c.health == nil || c.maxAge == 0 ||
+		c.state.demands.pending() {
+		return
+	}
+	v := c.health.lastView()
+	taken := m.ID.Time()
+	if v != nil && v.At.After(taken) && v.Agreed().Quorum && len(membership.GateClusterOf(v).Alarms("CORRUPT")) == 0 {
+		c.state.demands.add(demand{
+			kind: demandDisarmed, timeline: m.Timeline, at: taken.Add(time.Millisecond),
+		})
+	}
+}
+
+// demandLost is the reason for a snapshot that takes the place of a deleted one.
+const demandLost recorder.SignalKind = "lost"
+
+// recallRepository returns what this daemon last saw of its repository, in this run or an earlier one.
+func (c *cluster) recallRepository() repo.Memory {
+	if m := c.state.lastHeld().memory; m.Store != "" || c.memoryFile == "" {
+		return m
+	}
+	m, err := repo.LoadMemory(c.memoryFile)
+	if err != nil {
+		c.log.Warn("memory of the repository unreadable: earlier losses go unnoticed", "error", err)
+	}
+	return m
+}
+
+// rememberRepository saves the memory, and demands a snapshot after a new loss.
+func (c *cluster) rememberRepository(before, now repo.Memory) {
+	if c.memoryFile == "" {
+		return
+	}
+	err := now.Save(c.memoryFile)
+	if err != nil && !c.unsaved {
+		c.log.Warn("memory of the repository not saved: a restart will forget it", "error", err)
+	}
+	c.unsaved = err != nil
+	if id := before.Newest.ID; slices.Contains(now.Lost, id) && c.maxAge > 0 && !c.state.demands.pending() {
+		c.state.demands.add(demand{kind: demandLost, at: id.Time()})
+	}
+}
+
+// newestIsGone asks the store for the newest known backup, with one request. Only a listing tells a loss from
+// a prune.
+func (c *cluster) newestIsGone(ctx context.Context, m repo.Memory) bool {
+	if m.Newest.ID == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, pauseLimit)
+	defer cancel()
+	_, err := c.repo.Store().Head(ctx, m.Newest.Manifest)
+	return errors.Is(err, store.NotFound)
+}
+
+// lossInDoubt reports whether the store must be read early: to notice an acceptance, or because a backup has
+// left a directory. A bucket is not polled, since each request is billed.
+func (c *cluster) lossInDoubt(ctx context.Context) bool {
+	h := c.state.lastHeld()
+	switch {
+	case !c.state.storeWorks():
+		return false
+	case len(h.memory.Lost) > 0 && time.Since(h.backup.Read) > observeBroken:
+		return true
+	}
+	return store.AbilitiesOfURL(h.backup.Store).Mounted && c.newestIsGone(ctx, h.memory)
+}
+
+// awaitLossNoted delays a snapshot until a loss is on record, for at most observeLimit. After the snapshot,
+// it could pass for a prune.
+func (c *cluster) awaitLossNoted(ctx context.Context) {
+	known := c.recallRepository()
+	if !c.newestIsGone(ctx, known) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, observeLimit)
+	defer cancel()
+	c.requestObserve()
+	for ctx.Err() == nil && c.recallRepository().Newest == known.Newest {
+		_ = wait.Sleep(ctx, 50*time.Millisecond)
+	}
+}
+
+// recordedTimeline returns the timeline that this daemon records; zero if there is none, or if a snapshot is
+// already demanded. Call it before a listing, which then has the snapshot that met the last demand.
+func (c *cluster) recordedTimeline() object.Timeline {
+	if c.changes != nil {
+		if s := c.changes.status(); s.State == recorder.Recording && !c.state.demands.pending() {
+			return s.Timeline
+		}
+	}
+	return object.Timeline{}
+}
+
+// demandBase demands a snapshot if the recorded timeline has none: its changes cannot be restored.
+func (c *cluster) demandBase(t object.Timeline, catalog *repo.Catalog) {
+	based := slices.ContainsFunc(catalog.Backups(), func(e repo.Entry) bool { return e.Timeline == t })
+	if !based && t != (object.Timeline{}) && t == c.recordedTimeline() {
+		c.state.demands.add(demand{kind: demandLost, timeline: t, revision: 1, at: wallNow()})
+	}
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/user"
@@ -13,8 +14,10 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/rootdir"
 )
 
 // checkStore returns an error for a store that this daemon can never use. An unreachable server is no error.
@@ -83,4 +86,47 @@ func (s *supervisor) tryStores(clusters []*cluster) error {
 		}
 	}
 	return nil
+}
+
+// isService reports whether systemd runs this process, as with the shipped unit.
+func isService() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+
+// checkOwnDirectories refuses a daemon that would run without storing anything. A service starts regardless:
+// no person sees its start, and only a running daemon sends notifications.
+func checkOwnDirectories(cfg *config.Config, c *cluster) error {
+	if isService() || c.cfg.Schedules().Snapshot.IsNever() {
+		return nil
+	}
+	var problems []error
+	report := func(what string, err error) {
+		if err != nil {
+			problems = append(problems, fmt.Errorf("no directory for %s: %w", what, err))
+		}
+	}
+	report("snapshots (snapshot.spool)", rootdir.CheckWritable(c.spool))
+	report("the signing key (trust.key_file)", rootdir.CheckCreatable(cfg.Trust.KeyFile))
+	if c.cfg.Records() {
+		report("recorded changes", rootdir.CheckWritable(c.cfg.ChangesDir()))
+	}
+	return fail.New(fail.Usage, errors.Join(problems...), "correct these settings, or move their defaults: "+
+		`export STATE_DIRECTORY="$PWD/state" CACHE_DIRECTORY="$PWD/cache"`)
+}
+
+// missingKeyFile returns where a signing key is going to be made; "" if there is one.
+func missingKeyFile(cfg *config.Config) string {
+	if pin, err := cfg.PublicKey(); pin != "" || err != nil {
+		return ""
+	}
+	return cfg.Trust.KeyFile
+}
+
+// warnOfNewKey reports a key that was made for a repository with backups, as by a pod that keeps no state.
+func warnOfNewKey(ctx context.Context, c *cluster) {
+	if c.newKeyFile == "" {
+		return
+	}
+	if some, err := c.repo.hasBackup(ctx); err == nil && some {
+		c.log.Warn("new signing key for a repository that has backups", "file", c.newKeyFile,
+			"hint", "keep it between runs, or name a lasting one with trust.key_file")
+	}
 }

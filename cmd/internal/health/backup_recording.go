@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // Gap is a range of revisions that cannot be restored.
@@ -99,4 +100,118 @@ func (b backupJudge) addOpenGap(evidence string) {
 		Text:     "what happens now cannot be restored: the change log has a gap, and no backup is newer",
 		Evidence: evidence, Next: hint.F("{steward backup create}"), NotReady: "changes: " + evidence,
 	})
+}
+
+// CauseUnstored is shared by the findings that show that nothing reaches the store any more.
+const CauseUnstored Cause = "nothing is stored"
+
+// An Outage is a failure of the store, as this machine's stewardd meets it.
+type Outage struct {
+	// Since is the last moment at which it knows that something was stored.
+	Since time.Time `json:"since"`
+	// AtLeast reports that it has never reached the store, and that Since is its first attempt.
+	AtLeast bool   `json:"at_least,omitempty"`
+	Error   string `json:"error"`
+	Next    string `json:"next,omitempty"`
+}
+
+const storeFails Kind = "backup-store"
+
+func nothingStored(since string) string { return "nothing has been stored since " + since }
+
+// judgeStore reports a store that fails this command or the daemon. Only the daemon knows the consequence:
+// a command that cannot read the store may just lack the keys.
+func (b backupJudge) judgeStore() {
+	d := draft{Text: "the backups cannot be read", Next: hint.Parse(b.Hint), Cause: CauseUnstored}
+	if b.Err != nil {
+		d.Evidence, d.NotReady = b.Err.Error(), "store: "+b.Err.Error()
+	}
+	switch o := b.Outage; {
+	case o == nil && b.Err == nil:
+		return
+	case o == nil:
+		d.Cause = ""
+	case b.Err == nil && b.lastStored().After(o.Since) && b.Read.Sub(b.Through) <= b.Lag:
+		d.Text, d.Evidence = "this machine's stewardd cannot use the store", o.Error
+		d.Next, d.Cause = hint.Parse(o.Next), ""
+	default:
+		since := term.Time(o.Since)
+		if b.Err == nil && !b.lastStored().IsZero() {
+			since = term.Time(b.lastStored())
+		} else if o.AtLeast {
+			since = "at least " + since
+		}
+		d.Text, d.Evidence, d.Next = nothingStored(since)+": the store fails", o.Error, hint.Parse(o.Next)
+		if b.Err != nil && len(b.memberNames()) > 1 { // another master can have other keys, or another route
+			d.Confidence = Likely
+		}
+	}
+	d.Next = d.Next.Or(hint.F("{steward backup list}"))
+	b.add(Warning, storeFails, 0, d)
+}
+
+func (b *Backup) lastStored() time.Time {
+	return slices.MaxFunc([]time.Time{b.Newest, b.Through}, time.Time.Compare)
+}
+
+// notRecordedSince is the text of record-lag, for a change log that is complete until a moment.
+func (b backupJudge) notRecordedSince(through time.Time) string {
+	const text = "changes are not being recorded"
+	if through.IsZero() || b.Newest.After(through) {
+		return text + ": what happens now could be lost"
+	}
+	return nothingStored(term.Time(through)) + ": " + text
+}
+
+// uniteNoQuorum gives the cause of an outage of etcd to what stewardd cannot do meanwhile.
+func (j *judge) uniteNoQuorum() {
+	isDown := func(f Finding) bool { return f.Kind == NoAnswer || f.Kind == QuorumLost }
+	lead := slices.IndexFunc(j.found, isDown)
+	if lead < 0 {
+		return
+	}
+	cause := cmp.Or(j.found[lead].Cause, causeNoQuorum)
+	lags := slices.ContainsFunc(j.found, func(f Finding) bool { return f.Kind == recordLag })
+	for i, f := range j.found {
+		if i == lead || f.Kind == recordLag || f.Kind == BackupStale && lags || f.Cause == causeJob+"etcd" {
+			j.found[i].Cause = cause
+		}
+	}
+}
+
+// uniteUnstored gives one cause to the symptoms of a store that fails, or of daemons that store nothing. Each
+// keeps its own advice, since it can outlast the cause.
+func (j *judge) uniteUnstored() {
+	lead := slices.IndexFunc(j.found, func(f Finding) bool { return f.Cause == CauseUnstored })
+	if lead < 0 {
+		lead = slices.IndexFunc(j.found, func(f Finding) bool { return f.Kind == recordLag && f.Cause == "" })
+	}
+	if lead < 0 {
+		return
+	}
+	symptoms := []Kind{recordLag, BackupStale, "verify-old", "record-spooled", "daemon-none", "daemon-silent"}
+	for i, f := range j.found {
+		isJob := strings.HasPrefix(string(f.Cause), causeJob+"store-") || f.Cause == causeJob+"etcd"
+		if isJob || f.Severity > Info && slices.Contains(symptoms, f.Kind) {
+			j.found[i].Cause = CauseUnstored
+		}
+		if f.Kind == "daemon-none" && f.Severity > Info && j.found[lead].Kind == recordLag {
+			j.found[lead].advise(hint.Behind(f.Remedy, f.Next))
+		}
+	}
+}
+
+// Unstored returns the finding that says that nothing is being stored, unless etcd itself is in worse
+// trouble. A screen leads with it.
+func Unstored(findings []Finding) (_ Finding, ok bool) {
+	isWorse := func(f Finding) bool {
+		return f.Severity == Critical && f.Cause != CauseUnstored && f.Kind != "slow-fsync"
+	}
+	i := slices.IndexFunc(findings, func(f Finding) bool {
+		return f.Cause == CauseUnstored && (f.Kind == storeFails || f.Kind == recordLag)
+	})
+	if i < 0 || slices.ContainsFunc(findings, isWorse) {
+		return Finding{}, false
+	}
+	return findings[i], true
 }

@@ -1,6 +1,15 @@
 package health
 
-import "etcd-steward/internal/plan"
+import (
+	"crypto/x509"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership/pki/check"
+)
 
 // UpkeepFacts are those of one repository.
 type UpkeepFacts struct {
@@ -26,4 +35,103 @@ type ClusterRename struct {
 type MessageSender struct {
 	Host            string
 	Notifies, Pings bool
+}
+
+// judgeSettings reports settings that belong to the cluster, and that machines have changed for themselves.
+func (b backupJudge) judgeSettings() {
+	facts := &b.Upkeep
+	if len(facts.Policies) > 1 {
+		b.add(Warning, "retention-differs", 0, draft{
+			Text:     "machines prune by different policies: each rule has the largest of their values",
+			Evidence: strings.Join(facts.Policies, "; "),
+			Next:     hint.F("set the same retention and snapshot.timezone on each, then: {systemctl reload stewardd}"),
+		})
+	}
+	b.judgeSenders()
+	r := facts.Rename
+	if r == nil {
+		return
+	}
+	severity, f := Info, draft{
+		Text:     "the cluster was renamed: a recovery card of " + r.Name + " is stale",
+		Evidence: "that card restores from " + r.Repository + ", where this machine no longer stores or prunes",
+		Next:     hint.F("save the new card: {steward setup --card}; the earlier backups: {steward backup list --cluster %s}", r.Name),
+	}
+	if r.NeedsSetup {
+		severity = Warning
+		f.Next = hint.F("to go back, set the name %s again, then: {systemctl reload stewardd}; to keep the new name, for a new card and join code, on one master: {steward setup}; then on the others: {steward setup --join}", r.Name)
+	}
+	b.add(severity, "cluster-renamed", 0, f)
+}
+
+// judgeSenders leaves out the masters that publish nothing, of which it cannot tell.
+func (b backupJudge) judgeSenders() {
+	all := slices.Clone(b.Upkeep.Senders)
+	// Members can be named unlike their hosts. So a host counts as removed only if each member has another.
+	hosts, names := hostsOf(all), b.memberNames()
+	if len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !hasHost(hosts, n) }) {
+		all = slices.DeleteFunc(all, func(s MessageSender) bool { return !b.isMember(s.Host) })
+	}
+	var lacks, have, files []string
+	for _, c := range []struct {
+		what, file string
+		sends      func(MessageSender) bool
+	}{
+		{"notifications", "notify-urls", func(s MessageSender) bool { return s.Notifies }},
+		{"pings", "ping-url", func(s MessageSender) bool { return s.Pings }},
+	} {
+		silent := hostsOf(slices.DeleteFunc(slices.Clone(all), c.sends))
+		sending := slices.DeleteFunc(hostsOf(all), func(h string) bool { return slices.Contains(silent, h) })
+		if len(silent) > 0 && len(sending) > 0 {
+			lacks = append(lacks, "no "+c.what+" from "+strings.Join(silent, ", "))
+			have = append(have, c.what+" come from "+strings.Join(sending, ", "))
+			files = append(files, c.file)
+		}
+	}
+	where := " in /etc/steward/credentials"
+	if b.pods() != nil {
+		where = " in the Secret, and restart stewardd"
+	}
+	if len(files) > 0 {
+		b.add(Warning, "notify-differs", 0, draft{
+			Text: "masters differ: " + strings.Join(lacks, "; "), Evidence: strings.Join(have, "; "),
+			Next: hint.Plain("give each master the same " + strings.Join(files, " and ") + where),
+		})
+	}
+}
+
+func hostsOf(all []MessageSender) (hosts []string) {
+	for _, s := range all {
+		hosts = append(hosts, s.Host)
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
+// judgeCredentials gives a token the periods of a certificate. A token is never critical: `steward recover`
+// would not call the cluster whole, and the end of the backups has findings of its own.
+func (b backupJudge) judgeCredentials() {
+	facts := b.Credentials
+	if len(facts.Unused) > 0 {
+		b.add(Info, "credential-unused", 0, draft{
+			Text: "the configuration has no use for some credentials", Evidence: strings.Join(facts.Unused, ", "),
+			Next: hint.Plain("remove those files, or complete their settings (docs/reference/configuration.md)"),
+		})
+	}
+	for _, t := range facts.Tokens {
+		p, due := check.Dates(&x509.Certificate{NotAfter: t.End}, false, b.Now)
+		whose, when := "the store", "expires in "+span(t.End.Sub(b.Now))
+		if t.Copy != "" {
+			whose = "copy " + t.Copy
+		}
+		if p.Fails {
+			when = "has expired"
+		}
+		if due {
+			b.add(min(severityOf[p.Level], Warning), "token-expires", 0, draft{
+				Text: "the SAS token of " + whose + " " + when, Evidence: "until " + t.End.Format(time.RFC3339),
+				Next: hint.Plain("on each master, save a new token in " + t.File),
+			})
+		}
+	}
 }

@@ -2,6 +2,8 @@ package setup
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +14,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 // ErrSetUpMeanwhile means that another master has stored the first roster while this one was set up. This
@@ -240,4 +243,66 @@ func MustJoin(ctx context.Context, cfg *config.Config, r *repo.Repo) bool {
 func isListed(cfg *config.Config, r *coord.Roster) bool {
 	own, err := trust.LoadSigner(cfg.Trust.KeyFile)
 	return err == nil && r.Has(own.Key())
+}
+
+// A JoinCode lets masters join a repository. A person carries it; no machine stores it.
+type JoinCode struct{ symbols string }
+
+// NewJoinCode returns a random code.
+func NewJoinCode() JoinCode { return JoinCode{input.NewCode()} }
+
+// ParseJoinCode reads a code as people type it.
+func ParseJoinCode(text string) (JoinCode, error) {
+	symbols, err := input.ParseCode("join code", text)
+	return JoinCode{symbols}, fail.New(fail.Usage, err,
+		"compare it with the code that `steward setup` printed on the first master")
+}
+
+// Reveal returns the code in groups, for a person.
+func (c JoinCode) Reveal() string { return input.GroupCode(c.symbols) }
+
+// String hides the code from logs and error messages.
+func (JoinCode) String() string { return "(join code)" }
+
+// Signer returns the key that signs the roster. A code has 100 random bits, so the public key does not reveal
+// it.
+func (c JoinCode) Signer() *trust.Signer {
+	seed := sha256.Sum256([]byte("etcd-steward join code\n" + c.Reveal()))
+	return trust.NewSigner(ed25519.NewKeyFromSeed(seed[:]))
+}
+
+// Hosts are the keys of a roster, by what they are for.
+type Hosts struct {
+	Masters, Janitors []trust.Pin
+	// Earlier are those of machines whose name has joined again with another key.
+	Earlier []trust.Pin
+}
+
+// SortHosts tells janitors from masters by their daemons' reports, since a roster has no roles. A host
+// without a report counts as a master.
+func SortHosts(ctx context.Context, r *repo.Repo, roster []trust.Pin) (h Hosts) {
+	reports, _, _ := r.Marks().Findings(ctx) // they only choose a label
+	for i, pin := range roster {
+		isNamesake := func(p trust.Pin) bool { return p.Host == pin.Host }
+		isJanitor := func(d coord.DaemonFindings) bool { return d.Host == pin.Host && d.BackupMaxAge == 0 }
+		switch {
+		case slices.ContainsFunc(roster[i+1:], isNamesake):
+			h.Earlier = append(h.Earlier, pin)
+		case slices.ContainsFunc(reports, isJanitor):
+			h.Janitors = append(h.Janitors, pin)
+		default:
+			h.Masters = append(h.Masters, pin)
+		}
+	}
+	return h
+}
+
+// HasMasters reports whether setup or a daemon has ever used a repository.
+func HasMasters(ctx context.Context, r *repo.Repo) (bool, error) {
+	if _, err := coord.ReadRoster(ctx, r.Documents(), trust.Key{}); !errors.Is(err, coord.ErrNoRoster) {
+		return true, nil // also in doubt
+	}
+	daemons, err := r.Marks().Daemons(ctx)
+	reports, unusable, unread := r.Marks().Findings(ctx)
+	return len(daemons)+len(reports)+len(unusable) > 0, errors.Join(err, unread)
 }

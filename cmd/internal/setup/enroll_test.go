@@ -6,14 +6,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"etcd-steward/backup/coord"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+	"etcd-steward/integration/repotest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -164,5 +168,24 @@ func TestFirstMastersAtOnce(t *testing.T) {
 	all.Wait()
 	if shown := slices.DeleteFunc(codes, func(code string) bool { return code == "" }); len(shown) != 1 {
 		t.Errorf("%d masters show a join code, want 1", len(shown))
+	}
+}
+
+func TestSortHosts(t *testing.T) {
+	st, _ := repotest.FileStore(t)
+	r, err := repo.Open(t.Context(), st, "main")
+	must(t, err)
+	for _, d := range []coord.DaemonFindings{{Host: "m1", BackupMaxAge: 3600}, {Host: "ops"}} {
+		d.At = time.Now()
+		must(t, r.Marks().PutFindings(t.Context(), d))
+	}
+	var pins []trust.Pin
+	for _, host := range []string{"m1", "m2", "ops", "m1"} {
+		pins = append(pins, trust.Pin{Host: host, Key: NewJoinCode().Signer().Key()})
+	}
+	got := SortHosts(t.Context(), r, pins)
+	want := Hosts{Masters: []trust.Pin{pins[1], pins[3]}, Janitors: pins[2:3], Earlier: pins[:1]}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
@@ -107,4 +109,18 @@ func (m Machine) refuseOwner(dir string, st fs.FileInfo, names []string) error {
 	}
 	return fail.Refused(fmt.Errorf("%s belongs to UID %d, which is not the user %s here", dir, owner.Uid, User),
 		hint.F("all masters that share it need the same UID (docs/reference/setup.md); if that one is free here: %s", change))
+}
+
+// localBackups is the directory for backups on the machine's own disk.
+const localBackups = "/var/backups"
+
+// CreateLocal creates the directory of a store directly below /var/backups, and reports whether it did. Any
+// other missing directory may be on a disk that is not mounted, and so may one that /etc/fstab mentions.
+func CreateLocal(url string) bool {
+	dir := filepath.Clean(store.Directory(url))
+	fstab, _ := os.ReadFile("/etc/fstab")
+	if filepath.Dir(dir) != localBackups || bytes.Contains(fstab, []byte(localBackups)) {
+		return false
+	}
+	return os.MkdirAll(localBackups, 0o755) == nil && os.Mkdir(dir, 0o700) == nil
 }

@@ -1,9 +1,11 @@
 package converge
 
 import (
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"etcd-steward/restore/kube"
@@ -86,3 +88,118 @@ func IsGeneratedSlice(o metav1.Object) bool {
 
 // CanaryLabel marks the objects that `kube verify` creates to see controllers react, and then deletes.
 const CanaryLabel = "steward-canary"
+
+// Finished reports whether an object is work that has ended. Without its status, it would run again.
+func Finished(u *unstructured.Unstructured) bool {
+	m, kind := kube.Map(u.Object), u.GroupVersionKind().GroupKind()
+	switch kind.String() {
+	case "Job.batch":
+		return anyTrue(m, "Complete", "Failed", "SuccessCriteriaMet", "FailureTarget")
+	case "Pod":
+		return inPhase(m, "succeeded", "failed")
+	case "CertificateRequest.cert-manager.io", "Order.acme.cert-manager.io":
+		return m.Text("status.certificate") != "" || m.Text("status.failureTime") != ""
+	case "ClusterServiceVersion.operators.coreos.com", "DataVolume.cdi.kubevirt.io":
+		return false // their phase Succeeded means "in service"
+	}
+	return Custom(kind.Group) && customFinished(m)
+}
+
+// customFinished follows the common conventions. Failure alone is no end: a database can recover from it.
+func customFinished(m kube.Map) bool {
+	succeeded := m.Condition("Succeeded").Status
+	ended := slices.ContainsFunc([]string{
+		"completionTime", "completionTimestamp", "completedAt", "finishedAt", "finishTime", "endTime",
+		"terminationTime",
+	}, func(field string) bool { return m.Text("status."+field) != "" })
+	done := succeeded == "True" || succeeded == "False" || anyTrue(m, "Complete", "Completed", "Finished") ||
+		inPhase(m, "succeeded", "complete", "completed", "finished")
+	switch {
+	case m.Get("spec.schedule") != nil, succeeded == "Unknown", inPhase(m, "running"):
+		return false
+	case anyTrue(m, "Ready", "Available"):
+		return done && ended
+	}
+	return done || ended
+}
+
+func anyTrue(m kube.Map, conditions ...string) bool {
+	return slices.ContainsFunc(conditions, func(name string) bool { return m.Condition(name).True() })
+}
+
+func inPhase(m kube.Map, phases ...string) bool {
+	return slices.Contains(phases, strings.ToLower(m.Text("status.phase"))) ||
+		slices.Contains(phases, strings.ToLower(m.Text("status.state")))
+}
+
+// Spent reports whether an object's controller had no more use for it: it had finished, was being deleted, or
+// only recorded a rollout. Such an object gets no successor.
+func Spent(u *unstructured.Unstructured) bool {
+	switch u.GetKind() {
+	case "ControllerRevision":
+		return true
+	case "ReplicaSet", "ReplicationController", "MachineSet":
+		if kube.Map(u.Object).Get("spec.replicas") == int64(0) {
+			return true
+		}
+	}
+	return u.GetDeletionTimestamp() != nil || Finished(u)
+}
+
+// MaxOwnerDepth bounds every walk along controllers, whose references can form a cycle.
+const MaxOwnerDepth = 32
+
+// An identity names an object across its incarnations.
+type identity struct {
+	kind            schema.GroupKind
+	namespace, name string
+}
+
+// A Dependent is an object with the name of its controller.
+type Dependent struct {
+	ref         kube.Ref
+	self, owner identity
+}
+
+// NewDependent describes an object whose type has the given kind.
+func NewDependent(r kube.Ref, kind string, o metav1.Object) Dependent {
+	d := Dependent{ref: r, self: identity{schema.GroupKind{Group: r.Group, Kind: kind}, r.Namespace, r.Name}}
+	if owner := metav1.GetControllerOfNoCopy(o); owner != nil {
+		d.owner = identity{OwnerKind(*owner), r.Namespace, owner.Name}
+	}
+	return d
+}
+
+// Successors pairs objects that only the backup has with objects that only the cluster has, one for one. A
+// successor has the same type and controller. Controllers that were replaced in turn count as the same.
+func Successors(gone, added []Dependent) map[kube.Ref]kube.Ref {
+	candidates, pairs := byDescent(added), map[kube.Ref]kube.Ref{}
+	for line, refs := range byDescent(gone) {
+		for i := range min(len(refs), len(candidates[line])) {
+			pairs[refs[i]] = candidates[line][i]
+		}
+	}
+	return pairs
+}
+
+// A descent is the nearest controller that has kept its name, and the kinds on the way up to it.
+type descent struct {
+	from  identity
+	kinds string
+}
+
+func byDescent(all []Dependent) map[descent][]kube.Ref {
+	ownerOf := map[identity]identity{}
+	for _, d := range all {
+		ownerOf[d.self] = d.owner
+	}
+	groups := map[descent][]kube.Ref{}
+	for _, d := range all {
+		line := descent{from: d.self}
+		for i := 0; i < MaxOwnerDepth && ownerOf[line.from].name != ""; i++ {
+			line = descent{ownerOf[line.from], line.kinds + " " + line.from.kind.String()}
+		}
+		groups[line] = append(groups[line], d.ref)
+	}
+	return groups
+}

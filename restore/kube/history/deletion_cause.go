@@ -2,10 +2,14 @@ package history
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/helm"
@@ -207,4 +211,105 @@ func isRoutine(r kube.Ref, meta *metav1.ObjectMeta) bool {
 	}
 	temporary := helm.IsTemporary(meta) || meta.Labels[converge.CanaryLabel] != ""
 	return fate == converge.Recreated || fate == converge.Operated || prepare.OmitRef(r) != "" || temporary
+}
+
+// maxLosses is how many later deletions a removed object is remembered for, at least.
+const maxLosses = 50_000
+
+// A loss is the last deletion of an object that no controller brings back.
+type loss struct {
+	own, cause *Deletion
+	selected   bool
+	written    int64 // the revision of the object's last change
+}
+
+// IsContainer reports whether an object is a namespace or a CRD.
+func IsContainer(r kube.Ref) bool { return r.Is("", "namespaces") || isDefinition(r) }
+
+func (t *Tracker) recordLoss(b beginning) {
+	d, cause := b.deletion, b.deletion.cause()
+	if before := t.losses[d.key].own; before != nil {
+		d.earlier = before.contents
+	}
+	delete(t.losses, d.key)
+	delete(t.olderLosses, d.key)
+	if cause.Routine || d.Routine && !helm.IsRecord(d.Object) { // old records are the history of a release
+		return
+	}
+	if len(t.losses) > maxLosses {
+		t.losses, t.olderLosses = map[string]loss{}, t.losses
+	}
+	selected := len(b.selectedBy) > 0
+	d.whole = selected && d.hasContents()
+	t.losses[d.key] = loss{d, cause, selected, b.written}
+}
+
+func (d *Deletion) hasContents() bool {
+	return IsContainer(d.Object) || d.Release != kube.Release{} || d.Upgrade != nil
+}
+
+// assignLosses tells the listed deletions which of their objects are still gone, and which are replaced. It
+// returns the keys whose content is needed for that.
+func (t *Tracker) assignLosses(losses map[string]loss) (recreated []string) {
+	for key, l := range losses {
+		d, v := l.cause, t.objects[key]
+		wanted := l.selected || d.whole
+		if wanted && d.noteWrite(l.own.created, l.written, l.own.contents) {
+			recreated = append(recreated, key)
+		}
+		switch {
+		case !d.listed:
+		case v == nil || v.deletion != nil:
+			if d.State == Back && d.hasContents() {
+				d.State = Partial
+			}
+			if wanted {
+				d.Lost = append(d.Lost, l.own.Object)
+			}
+		case v.replaces(l.own):
+			if d.State == Back || d.State == Partial {
+				d.State = Replaced
+			}
+			if wanted {
+				d.Replaced = append(d.Replaced, l.own.Object)
+			}
+		case v.created != l.own.created:
+			recreated = append(recreated, key)
+		}
+	}
+	return recreated
+}
+
+// warnOfVolumes names the volumes whose data the listed deletions have not destroyed yet, but may.
+func (t *Tracker) warnOfVolumes(listed []*Deletion) (all []string) {
+	isListed := func(ref kube.Ref) bool {
+		v := t.objects[t.part.Reader.Key(ref)]
+		return v != nil && v.deletion != nil && v.deletion.cause().listed
+	}
+	for key, v := range t.objects {
+		if v.whole && strings.Contains(key, "/persistentvolumes/") {
+			o, _ := v.read(t.part.Reader, key)
+			all = append(all, converge.Env{}.VolumeWarning(converge.StoredBinding(o), isListed))
+			all = append(all, warnOfReleased(o, listed))
+		}
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(all, func(w string) bool { return w == "" })
+}
+
+// warnOfReleased is about a volume that has outlived its claim only because its provisioner is slow or down.
+func warnOfReleased(volume *kube.Object, listed []*Deletion) string {
+	decoded, err := volume.Decode()
+	if err != nil {
+		return ""
+	}
+	u := kube.Map(decoded.Object)
+	claim := kube.Builtin("persistentvolumeclaims").Ref(u.Text("spec.claimRef.namespace"), u.Text("spec.claimRef.name"))
+	hasTakenClaim := func(d *Deletion) bool { return d.Object == claim || slices.Contains(d.Lost, claim) }
+	if u.Text("status.phase") != "Released" || u.Text("spec.persistentVolumeReclaimPolicy") != "Delete" ||
+		!slices.ContainsFunc(listed, hasTakenClaim) {
+		return ""
+	}
+	return term.Clean(fmt.Sprintf("%s is gone. Kubernetes DELETES THE DATA of volume %s, or has done so. "+
+		"To keep what is left: %s", claim, volume.Name, converge.Env{}.SetPolicy(volume.Ref, "Retain")))
 }

@@ -1,7 +1,9 @@
 package checkup
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,6 +13,8 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 )
 
 // searched is how many of the newest backups, and of their verifications, are usually read at most.
@@ -122,4 +126,105 @@ func (r reader) readPause(ctx context.Context) error {
 		r.Backup.PausedUntil, r.Backup.PausedWhy = p.Until, "from "+p.Host+": "+p.Reason
 	}
 	return err
+}
+
+// readLog adds how far the change log reaches, and its gaps and damage on the newest backup's timeline.
+func (r reader) readLog(ctx context.Context) error {
+	b, log := &r.Backup, r.Listing.AnyMoment
+	for _, rec := range log.Recorded {
+		if rec.Ended == "" && rec.Time.After(b.Through) {
+			b.Recording, b.Through, b.ThroughRevision = true, rec.Time, int64(rec.Through)
+		}
+	}
+	if r.Newest == nil {
+		return nil
+	}
+	for _, w := range slices.Backward(log.Windows) {
+		for _, v := range slices.Backward(w.Verified) {
+			if w.Timeline == r.Newest.Timeline && !v.OK && !r.isHarmless(v) {
+				b.DamagedLog = append(b.DamagedLog, health.DamagedRange{
+					First: int64(v.First), Last: int64(v.Last), Problem: v.Problem, Found: v.At,
+					Disagrees: v.Level == coord.LevelRebuilt,
+				})
+			}
+		}
+	}
+	for _, g := range slices.Backward(log.Gaps) {
+		if g.Timeline != r.Newest.Timeline {
+			continue
+		}
+		stored, err := r.storedSince(ctx, g)
+		if err != nil {
+			return err
+		}
+		if !stored {
+			b.Gaps = append(b.Gaps, health.Gap{
+				Text: fmt.Sprintf("revisions %d to %d: %s", g.From, g.To, cmp.Or(g.Reason, "pruned, lost or not recorded")),
+				Open: int64(g.To) >= b.NewestRevision,
+			})
+		}
+	}
+	return nil
+}
+
+// isHarmless reports whether a failed range lies before the newest backup, and may be due to a forged
+// segment. Verifications read those too, but restores do not.
+func (r reader) isHarmless(v coord.VerifiedRange) bool {
+	return v.Last <= r.Newest.Database.Revision &&
+		slices.ContainsFunc(r.catalog.SegmentsOf(r.Newest.Timeline), func(s object.Segment) bool {
+			return s.First <= v.Last && s.Last >= v.First && !r.repo.Trust().Decides(r.repo.JudgeSegment(s))
+		})
+}
+
+// storedSince reports whether a gap at the end of the log is none. The recorder's mark is read after the
+// listing, so it can name a segment that the listing lacks.
+func (r reader) storedSince(ctx context.Context, g backup.MomentGap) (bool, error) {
+	reaches := func(s object.Segment) bool { return s.Last >= g.From }
+	if g.Reason != "" || g.To < r.Newest.Database.Revision ||
+		slices.ContainsFunc(r.catalog.SegmentsOf(g.Timeline), reaches) {
+		return false, nil
+	}
+	again, err := repo.BackupCatalog(ctx, r.repo)
+	return err == nil && slices.ContainsFunc(again.SegmentsOf(g.Timeline), reaches), err
+}
+
+// readRehearsal adds the state of the drills, and of the checks of the identity.
+func (r reader) readRehearsal(ctx context.Context) error {
+	out, l := &r.Backup.Rehearsal, r.Listing
+	if d, ok := coord.LastProvenDrill(l.Drills); ok {
+		out.Proven, out.RestoreSeconds = d.At, d.RestoreSeconds
+	}
+	if d, ok := coord.StandingDrillFailure(l.Drills); ok {
+		out.Failure = fmt.Sprintf("%s on %s: %s", term.Time(d.At), d.Host, d.Problem)
+	}
+	id, ok := r.repo.Identity()
+	if !ok || r.Newest == nil || !r.Newest.Object.Encrypted() {
+		return nil
+	}
+	check, err := r.repo.Marks().LastIdentityCheck(ctx)
+	if out.IdentitySince, out.IdentityChecked = check.At, !check.At.IsZero(); !out.IdentityChecked {
+		out.IdentitySince = id.Created
+	}
+	return err
+}
+
+// openPlan returns the unfinished plan. It returns nil if there is none, and a status without a phase if that
+// cannot be read.
+func openPlan(ctx context.Context, r *repo.Repo) *plan.Status {
+	board := r.Plans(plan.DocumentKind)
+	id, err := plan.Newest(ctx, board)
+	if err != nil {
+		return &plan.Status{}
+	}
+	if id == "" {
+		return nil
+	}
+	p, st, err := plan.Load(ctx, board, id)
+	if err != nil {
+		return &plan.Status{}
+	}
+	if st.Phase == "" || st.Phase.Finished() {
+		return nil
+	}
+	return p.Status(st)
 }

@@ -2,12 +2,16 @@ package backupcmd
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/damage"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
@@ -245,4 +249,175 @@ func noteLoose(c *command.Call, unfinished, missing []verify.Loose, strange []st
 		c.Note("%s not written by steward, such as %s", term.Counted(n, "object was", "objects were"),
 			strange[0])
 	}
+}
+
+// listMerged is backup list for a store with copies. A store that cannot be listed is a warning, as long as
+// another one can.
+func listMerged(ctx context.Context, s *command.Session, last int) error {
+	names := command.StoreNames(s)
+	all, errs := make([]backup.Listed, len(names)), make([]error, len(names))
+	sessions := make([]*command.Session, len(names))
+	for i, name := range names {
+		all[i].Name, sessions[i] = name, command.InStore(s, name)
+	}
+	var j judgement
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() {
+			r, err := command.ReachRepository(ctx, sessions[i])
+			if err == nil && name == copies.First {
+				all[i].Listing, j, err = listJudged(ctx, s, r, last)
+			} else if err == nil {
+				all[i].Listing, err = backup.List(ctx, backup.ListOptions{Repo: r, Last: last})
+			}
+			if errs[i] = err; err != nil {
+				all[i].Error = err.Error()
+			}
+		})
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	m := backup.Merge(all, last)
+	if m.Store != "" {
+		if err := s.Answer(struct {
+			*backup.Merged
+			Findings []health.Finding `json:"findings,omitempty"`
+			Archive  *archiveListing  `json:"archive,omitempty"`
+			Kept     []retention.Keep `json:"kept,omitempty"`
+		}{m, j.findings, j.archive, j.kept}, func(p *term.Page) {
+			mergedPage(p, m, j.history, time.Now())
+			command.DrillsLine(p, m.Drills, time.Now())
+			command.StandbyLine(p, command.StandbyStatus(s), time.Now())
+			keptTable(p, j.kept)
+			archiveTable(p, j.archive)
+			printListFindings(p, j.findings)
+		}); err != nil {
+			return err
+		}
+		noteUnlisted(s.Call, &m.Listing)
+	}
+	for i, l := range all {
+		if l.Error != "" {
+			s.Alert("store %s is not listed: %s", l.Name, l.Error)
+		} else if l.Name == copies.First {
+			s.Repos = append(s.Repos, sessions[i].Repos...)
+		}
+	}
+	switch {
+	case m.Store == "":
+		return errs[0]
+	case slices.ContainsFunc(m.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }):
+		return nil
+	}
+	return nothingToRestore(&m.Listing, j.archive)
+}
+
+func mergedPage(p *term.Page, m *backup.Merged, h *timeline.History, now time.Time) {
+	backupTable(p, &m.Listing, h, now)
+	signersLine(p, slices.Values(m.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
+	for _, l := range m.Stores {
+		if l.Listing == nil {
+			continue
+		}
+		p.Line("")
+		p.Line("Store %s (%s): %s", l.Name, l.Store,
+			term.Counted(len(l.Backups)+l.Older, "backup", "backups"))
+		momentsTable(p, l.Listing, now)
+	}
+}
+
+// archiveListing has the files that were imported from directories, the newest first.
+type archiveListing struct {
+	Files []archiveRow `json:"files"`
+	// Older counts the files that are not shown.
+	Older int `json:"older"`
+}
+
+type archiveRow struct {
+	verify.Backup
+	File     string    `json:"file,omitempty"`
+	FileTime time.Time `json:"file_time,omitzero"`
+	// IsGuess means that no prune removes the file until it is released.
+	IsGuess bool `json:"guessed_date,omitempty"`
+	// KeptUntil is when the retention policy begins to apply.
+	KeptUntil time.Time `json:"kept_until"`
+}
+
+// listArchive returns nil if the repository has no archive.
+func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*archiveListing, error) {
+	a, err := timeline.ReadArchive(ctx, r, c)
+	if err != nil || len(a.Files) == 0 {
+		return nil, object.ExceptRefusal(err) // the list must still show which IDs can be restored
+	}
+	if err := timeline.OrderFiles(ctx, r, a.Files); err != nil {
+		return nil, err
+	}
+	l := new(archiveListing)
+	if last > 0 {
+		l.Older = max(0, len(a.Files)-last)
+	}
+	shown := a.Files[l.Older:]
+	slices.Reverse(shown)
+	l.Files = make([]archiveRow, len(shown))
+	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f timeline.ArchivedFile) (err error) {
+		until := f.Entry.Time().Add(object.ArchiveKeptFor)
+		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, IsGuess: f.IsGuess(), KeptUntil: until}
+		l.Files[i].Backup, err = verify.Inspect(ctx, r, c, f.Entry)
+		return err
+	})
+}
+
+func archiveTable(p *term.Page, l *archiveListing) {
+	if l == nil {
+		return
+	}
+	t := term.NewTable("imported file", "time", "+>revision", "+>size", "+>keys", "+etcd", "+kept until",
+		"problem", "~name")
+	room := roomForNames(p, l.Files)
+	for _, f := range l.Files {
+		problem := ""
+		if f.Problem != "" {
+			problem = "BAD"
+			t.Note(string(f.ID), f.Problem)
+		}
+		until := f.KeptUntil.Format(time.DateOnly)
+		if f.IsGuess {
+			until = "released"
+		}
+		t.Row(f.ID, object.FormatFileDate(f.FileTime, f.IsGuess), f.Revision, term.Bytes(f.Size),
+			term.Count(f.Keys), f.EtcdVersion, until, problem, term.Shortened(f.File, room))
+	}
+	if p.String() != "" {
+		p.Line("")
+	}
+	p.Table(t)
+	if hasGuess(l.Files) {
+		p.Line("%s", keptUntilReleased)
+	}
+	if l.Older > 0 {
+		p.Line("%s not shown: --all, or --last N", term.Counted(l.Older, "older file", "older files"))
+	}
+}
+
+// roomForNames returns the columns that a terminal has beside the ID and the time. With longer names, the
+// table would split in two.
+func roomForNames(p *term.Page, files []archiveRow) int {
+	const idAndTime, guess, problem, least = 50, 8, 9, 20
+	if p.Width == 0 || p.Wide {
+		return math.MaxInt
+	}
+	room := p.Width - idAndTime
+	if slices.ContainsFunc(files, func(f archiveRow) bool { return f.Problem != "" }) {
+		room -= problem
+	}
+	if hasGuess(files) {
+		room -= guess
+	}
+	return max(room, least)
+}
+
+func hasGuess(files []archiveRow) bool {
+	return slices.ContainsFunc(files, func(f archiveRow) bool { return f.IsGuess })
 }

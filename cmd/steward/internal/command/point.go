@@ -1,6 +1,9 @@
 package command
 
 import (
+	"errors"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +13,8 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/term"
 )
 
 // PointOptions name a restore point, as it was typed. The default is the newest one.
@@ -124,4 +129,130 @@ func BackupIDs(args []string) []object.SnapshotID {
 		all = append(all, BackupID(a))
 	}
 	return all
+}
+
+// SpanOptions name the restore points at which a history or a comparison begins and ends.
+type SpanOptions struct{ First, Last PointOptions }
+
+// Flags returns --from-revision, --from-time, and the flags of the last point.
+func (o *SpanOptions) Flags() []*Flag {
+	return append([]*Flag{
+		String(&o.First.Revision, "from-revision", "begin with this `REVISION`"),
+		String(&o.First.Time, "from-time", "begin at this `TIME`, as in -15m"),
+	}, o.Last.Flags()...)
+}
+
+// Bounds returns the variables of the flags that say where the span begins and ends.
+func (o *SpanOptions) Bounds() []Variable {
+	first, last := &o.First, &o.Last
+	return []Variable{&first.Revision, &first.Time, &last.ID, &last.Revision, &last.Time, &last.Timeline}
+}
+
+// Points checks the options, and notes what relative times mean.
+func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
+	o.First.From, o.First.Without = true, o.Last.Without
+	if first, err = o.First.Point(c); err == nil {
+		last, err = o.Last.Point(c)
+	}
+	return first, last, err
+}
+
+// PointsSince is Points for a command with the flag --since, whose value is a duration or a time.
+func (o *SpanOptions) PointsSince(c *Call, since *string) (first, last point.Point, err error) {
+	first, last, err = o.Points(c)
+	back, notDuration := input.ParseDuration(*since)
+	switch {
+	case err != nil || *since == "":
+		return first, last, err
+	case c.Given(&o.First.Time, &o.First.Revision):
+		err = c.Usage("--since cannot be combined with --from-time or --from-revision")
+	case notDuration == nil:
+		first.Time = time.Now().Add(-back.Abs())
+	default:
+		first.Time, err = ParseWhen(*since, time.Now())
+	}
+	c.points = append(c.points, typedPoint{&o.First, first.Time, since})
+	return first, last, err
+}
+
+// NoteSpan reports what is unexpected about a span before its changes are printed.
+func (c *Call) NoteSpan(span *point.Span) {
+	if span.Current != (object.Timeline{}) {
+		c.Note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
+	}
+	if !span.Until.IsZero() {
+		c.Note("the stored history ends with revision %d, as of %s (%s ago)", span.Last, term.Time(span.Until),
+			term.Age(time.Since(span.Until)))
+	}
+	for _, n := range span.Notes {
+		c.Note("%s", n)
+	}
+}
+
+// NoteIncomplete says so if a span begins before its changes are all known.
+func (c *Call) NoteIncomplete(span *point.Span) {
+	if span.First < span.Complete && span.Complete > 1 {
+		c.Note("complete from revision %d on; before that, only the last change of each key is listed",
+			span.Complete)
+	}
+}
+
+// WhenHint lists the forms of a time.
+const WhenHint = `"2006-01-02 15:04:05Z" as in tables, "2006-01-02 15:04" or 15:04 in local time, -15m, "10 minutes ago"`
+
+// ParseWhen reads a time that a flag or an argument has. Any error is one of usage.
+func ParseWhen(text string, now time.Time) (time.Time, error) {
+	at, err := input.ParseTime(text, now)
+	if err != nil {
+		return time.Time{}, fail.New(fail.Usage, fmt.Errorf("time %.200q: %w", text, err), WhenHint)
+	}
+	return at, nil
+}
+
+// Seconds is the value of a flag that takes a duration. A number without a unit is in seconds.
+type Seconds time.Duration
+
+// Set implements flag.Value.
+func (d *Seconds) Set(text string) error {
+	if n, err := strconv.ParseFloat(text, 64); err == nil && n >= 0 && n < 1e9 {
+		*d = Seconds(n * float64(time.Second))
+		return nil
+	}
+	if rest, negative := strings.CutPrefix(text, "-"); negative && rest != "" {
+		return fmt.Errorf("%q is negative", text)
+	}
+	parsed, err := input.ParseDuration(text)
+	*d = Seconds(parsed)
+	return err
+}
+
+// String implements flag.Value.
+func (d *Seconds) String() string { return time.Duration(*d).String() }
+
+// A typedPoint is the flags of a restore point, and the time that they name.
+type typedPoint struct {
+	flags *PointOptions
+	time  time.Time
+	// timeFlag is that of flags, or --since.
+	timeFlag *string
+}
+
+// adviseNearFiles returns this command with an imported file in place of a refused point. It returns nothing
+// for any other error. It drops --yes, since nobody has agreed to the file yet.
+func (c *Call) adviseNearFiles(err error) hint.Text {
+	near, isNear := errors.AsType[*object.NearFilesError](err)
+	if !isNear || len(c.points) == 0 {
+		return hint.Text{}
+	}
+	// A step of this command has parsed a relative time again, and then no point has the same.
+	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return p.time.Equal(near.Asked) })
+	o := c.points[max(i, 0)].flags
+	return near.Advice(func(id object.SnapshotID) hint.Text {
+		selection := []string{string(id)} // without a flag for it, the backup is the argument
+		if flag := c.FlagName(&o.ID); flag != "" {
+			selection = []string{flag, string(id)}
+		}
+		return hint.F("{%s %s %s %s %s}", program, c.spec.path, c.Arguments, selection,
+			c.RepeatAll(&o.ID, &o.Time, &o.Timeline, &c.Flags.Yes))
+	})
 }

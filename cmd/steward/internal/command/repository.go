@@ -1,17 +1,25 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/copies"
+	"etcd-steward/backup/envelope"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -175,4 +183,102 @@ func (s *Session) noteIgnored() {
 	if more := len(all) - shown; more > 0 {
 		s.Warn("ignored %s for the same reason", term.Counted(more, "more object", "more objects"))
 	}
+}
+
+// storePatience is how long a store can take to return one small document before another store is used.
+const storePatience = 15 * time.Second
+
+// StoreNames returns the names of the first store and of the copies that can stand in for it.
+func StoreNames(s *Session) []string {
+	names := []string{copies.First}
+	for _, cp := range s.Config.Stores().Spares() {
+		names = append(names, cp.Name)
+	}
+	return names
+}
+
+// InStore returns a silent session for the store of a name.
+func InStore(s *Session, name string) *Session {
+	other := s.Silent()
+	other.Config = s.Config.Stores().Using(name)
+	return other
+}
+
+// ReachRepository is Repository within storePatience. The session must not be used again after an error.
+func ReachRepository(ctx context.Context, s *Session) (*repo.Repo, error) {
+	ctx, cancel := context.WithTimeout(ctx, storePatience)
+	defer cancel()
+	r, err := copies.Within(ctx, s.Repository)
+	if errors.Is(err, copies.ErrSilent) {
+		err = fail.Hint(err, "to wait longer, add --store "+cmp.Or(s.Config.Stores().CopyInUse(), copies.First))
+	}
+	return r, err
+}
+
+// SwitchStore continues the command as if --store had named a copy. The commands that it prints for other
+// masters then have that flag.
+func SwitchStore(s *Session, name string) error {
+	if err := s.Give(&s.Flags.Store, name); err != nil {
+		return err
+	}
+	return s.Reconfigure()
+}
+
+// chooseVersions applies --s3-oldest-versions.
+func (c *Call) chooseVersions(cfg *config.Config) error {
+	switch {
+	case !c.Flags.S3OldestVersions:
+		return nil
+	case store.AbilitiesOfURL(cfg.Store).Mounted:
+		return c.Usage("--s3-oldest-versions needs a bucket: the directory %s has no versions", cfg.Store)
+	case cfg.Store != "" && !store.AbilitiesOfURL(cfg.Store).Versions:
+		return c.Usage("--s3-oldest-versions needs an s3:// store: steward reads no versions in %s", cfg.Store)
+	}
+	cfg.Stores().ReadOldestVersions()
+	return nil
+}
+
+// hiddenByVersions are the errors that an overwritten or deleted object causes.
+var hiddenByVersions = []error{
+	store.NotFound, store.Damaged, object.ErrDamaged, envelope.ErrDamaged, changelog.ErrDamaged, repo.ErrNoData,
+	point.ErrNone,
+}
+
+// adviseVersions adds --s3-oldest-versions to the hint of a restore that lacks an object of a bucket.
+func (s *Session) adviseVersions(err error) error {
+	gap, unreachable := errors.AsType[*changelog.UnreachableError](err)
+	hidden := unreachable && gap.Below > 0 ||
+		slices.ContainsFunc(hiddenByVersions, func(kind error) bool { return errors.Is(err, kind) })
+	if !hidden || errors.Is(err, store.Unreadable) || s.Flags.S3OldestVersions ||
+		!store.AbilitiesOfURL(s.Config.Store).Versions || !strings.Contains(s.spec.fullName(), "restore ") {
+		return err
+	}
+	advice := hint.Plain("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
+	if other := AdviceFor(err); !other.IsZero() {
+		advice = hint.F("%s; otherwise: %s", advice, other)
+	}
+	return fail.Hint(err, advice)
+}
+
+// applyCurrentSigners adds today's revocations to a repository that is read in its oldest versions. Those
+// have every list that was deleted or overwritten, but not one whose name an attacker had used before.
+func (s *Session) applyCurrentSigners(ctx context.Context, oldest *repo.Repo) error {
+	if !store.ReadsOldest(oldest.Store()) {
+		return nil
+	}
+	sc, err := s.Config.StoreConfig()
+	if err != nil {
+		return err
+	}
+	sc.URL = repo.StoreURL(oldest.Store())
+	sc.S3.Oldest = nil
+	st, err := store.Open(ctx, sc)
+	if err != nil {
+		return err
+	}
+	current, err := repo.OpenLater(st, oldest.Cluster())
+	if err == nil {
+		_, err = current.Trusting(oldest.Trust()).Signers().Apply(ctx)
+	}
+	return err
 }

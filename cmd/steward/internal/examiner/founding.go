@@ -1,13 +1,22 @@
 package examiner
 
 import (
+	"cmp"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"time"
 
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/revision"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/host"
+	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/kube"
 	"etcd-steward/restore/survivor"
 )
 
@@ -78,4 +87,126 @@ func (f Founding) Accept(stateDir string) error {
 func (f Founding) isAccepted(stateDir string) bool {
 	_, err := atomicfile.ReadState[acceptance](f.acceptanceFile(stateDir))
 	return err == nil
+}
+
+// Founded is the narrow test on which healing gives data up without a person. It returns when a cluster began
+// empty in an etcd's directory, if it has accepted only expected writes. Otherwise it returns the zero time.
+func Founded(m *host.Machine, e *host.Workload, isExpected func(key string, value []byte) bool) time.Time {
+	member, wal := LogOf(m, e)
+	// etcd changes the directory "member" only at its first start.
+	info, err := os.Stat(member)
+	if err != nil || !survivor.BeganAloneWith(wal, isExpected) {
+		return time.Time{}
+	}
+	return info.ModTime().UTC()
+}
+
+// IsNewborn reports whether a cluster began empty, and has accepted only Kubernetes' start-up objects.
+func IsNewborn(m *host.Machine, e *host.Workload) bool {
+	return !Founded(m, e, startupRule(m, e)).IsZero()
+}
+
+// AnyWrite makes [Founded] expect everything.
+func AnyWrite(string, []byte) bool { return true }
+
+// LogOf returns an etcd's directory "member", and that of its log. Both are "" if the first is unclear.
+func LogOf(m *host.Machine, e *host.Workload) (member, wal string) {
+	dir, err := e.DataDir()
+	if err != nil {
+		return "", ""
+	}
+	usual := datadir.WALPath(m.Path(dir))
+	wal, _ = e.WALDir() // if it is unclear, no log is found
+	if wal != "" {
+		wal = m.Path(wal)
+	}
+	return filepath.Dir(usual), cmp.Or(wal, usual)
+}
+
+// kubernetesManager matches the field managers of the control plane and the kubelet. Labels and annotations
+// are no such evidence, since the manifests of add-ons copy them.
+var kubernetesManager = regexp.MustCompile(
+	`^(kube-(apiserver|controller-manager|scheduler)|kubelet|api-priority-and-fairness-.*)$`)
+
+// reservedKey decides for values that cannot be read, such as those that a key management service encrypts.
+var reservedKey = regexp.MustCompile(`^/?(` + strings.Join([]string{
+	`(minions|csinodes|ipaddresses|flowschemas|prioritylevelconfigurations)/.*`,
+	`apiregistration\.k8s\.io/apiservices/v\w+\.(apps|autoscaling|batch|policy|[a-z.]+\.k8s\.io)?`,
+	`namespaces/(default|kube-system|kube-public|kube-node-lease)`,
+	`(services/specs/default|services/endpoints/default|endpointslices/default|servicecidrs)/kubernetes`,
+	`priorityclasses/system-(node|cluster)-critical`,
+	`cluster(roles|rolebindings)/(system:.*|cluster-admin|admin|edit|view)`,
+	`(roles|rolebindings)/kube-(system|public)/(system:.*|extension-apiserver-authentication-reader)`,
+	`configmaps/kube-system/(extension-apiserver-authentication|kube-apiserver-legacy-service-account-token-tracking)`,
+	`configmaps/[^/]+/kube-root-ca\.crt`,
+}, "|") + `)$`)
+
+// startup judges the writes of one log, in their order.
+type startup struct {
+	objects *kube.Reader
+	// mirrors are the namespaces and names that this master's static pods have in the API.
+	mirrors []string
+	// controllers are those to which the API server has given a role so far.
+	controllers []string
+}
+
+// startupRule returns whether a write is one that Kubernetes makes by itself in an empty etcd, so that nobody
+// misses it. The result serves one reading of a log.
+func startupRule(m *host.Machine, e *host.Workload) func(key string, value []byte) bool {
+	var o kube.Options
+	keys, err := kit.EncryptionOn(m)
+	if err == nil { // otherwise names decide
+		o.Keys = keys
+	}
+	for _, server := range m.Part("kube-apiserver") {
+		o.Prefix = server.Settings["etcd-prefix"].Value
+	}
+	s := &startup{objects: kube.NewReader(o)}
+	for _, pod := range m.StaticPods() { // kubeadm names the member after the node
+		s.mirrors = append(s.mirrors, pod+"-"+e.Member(), pod+"-"+strings.ToLower(m.Hostname))
+	}
+	return s.accepts
+}
+
+func (s *startup) accepts(key string, value []byte) bool {
+	o, isObject := s.objects.Object(revision.KeyValue{Key: []byte(key), Value: value})
+	switch {
+	case !isObject:
+		return key == "compact_rev_key"
+	case o.Internal(), o.Is("coordination.k8s.io", "leases"), o.Is("", "events"):
+		return true
+	case !s.isKubernetesOwn(o):
+		return false
+	}
+	controller, isRole := strings.CutPrefix(o.Name, "system:controller:")
+	if isRole {
+		s.controllers = append(s.controllers, controller)
+	}
+	return true
+}
+
+func (s *startup) isKubernetesOwn(o *kube.Object) bool {
+	isAccount := o.Is("", "serviceaccounts") &&
+		(o.Name == "default" || (o.Namespace == "kube-system" && slices.Contains(s.controllers, o.Name)))
+	meta, err := o.Meta()
+	if err != nil {
+		isMirror := o.Is("", "pods") && slices.Contains(s.mirrors, path.Join(o.Namespace, o.Name))
+		return isAccount || isMirror || reservedKey.MatchString(strings.TrimPrefix(o.Key, s.objects.Prefix()))
+	}
+	for _, f := range meta.ManagedFields {
+		isReport := f.Subresource == "status" && strings.HasSuffix(f.Manager, "-controller")
+		isController := isReport || slices.Contains(s.controllers, f.Manager)
+		if !isController && !kubernetesManager.MatchString(f.Manager) {
+			return false
+		}
+	}
+	for _, owner := range meta.OwnerReferences {
+		if owner.Kind != "Node" {
+			return false
+		}
+	}
+	if o.Is("", "pods") {
+		return meta.Annotations["kubernetes.io/config.mirror"] != ""
+	}
+	return isAccount || len(meta.ManagedFields) > 0
 }

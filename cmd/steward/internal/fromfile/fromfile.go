@@ -3,17 +3,24 @@
 package fromfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
+	"time"
 
 	"etcd-steward/backup/foreign"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/survivor"
 )
 
@@ -158,4 +165,74 @@ func OwnProgram() string {
 // Children returns the commands that replay a log and check a database.
 func Children() (serve []string, check survivor.Checker) {
 	return []string{OwnProgram(), ServeName}, survivor.Checker{OwnProgram(), CheckerName, "--"}
+}
+
+// OpenRepo returns the restore points of the file, or else those of the store that is chosen for q.
+func (o *Options) OpenRepo(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
+	q *source.Request,
+) (*keys.Repo, error) {
+	if err := o.Check(s.Call, &standby.Use); err != nil {
+		return nil, err
+	}
+	if o.Name == "" {
+		dir, err := standby.Dir(s)
+		if err != nil {
+			return nil, err
+		}
+		view, err := source.View(ctx, s, q)
+		view.Standby, view.StandbyCache = dir, standby.Cache(s)
+		return &keys.Repo{View: view}, err
+	}
+	f, err := o.Inspect(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() // at once, so that no decrypted file survives `| head`
+	return keys.OpenFile(f, cmp.Or(s.Flags.SpoolDir, foreign.TempDir()))
+}
+
+// OpenSides is OpenRepo for the sides of a comparison. a and b are files, or "" for the store.
+func (o *Options) OpenSides(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
+	q *source.Request, a, b string,
+) (first, second *keys.Repo, err error) {
+	if a == b {
+		first, err = (&Options{a, o.SkipHashCheck}).OpenRepo(ctx, s, standby, q)
+		return first, first, err
+	}
+	if first, err = (&Options{a, o.SkipHashCheck && a != ""}).OpenRepo(ctx, s, standby, q); err == nil {
+		second, err = (&Options{b, o.SkipHashCheck && b != ""}).OpenRepo(ctx, s, standby, q)
+	}
+	return first, second, err
+}
+
+// sameJobWithin is how much older than a data directory a snapshot of the same job, or the same copy, looks.
+const sameJobWithin = time.Minute
+
+// chooseBeside returns a data directory, or the only snapshot beside it. unusable is why the directory cannot
+// be used. A snapshot has a SHA-256, but one that was left in a data directory long ago lacks all later
+// writes, and may be of another history. So a snapshot replaces only a directory that is damaged or no newer.
+func chooseBeside(ctx context.Context, s *command.Session, dir *foreign.File, unusable error,
+) (*foreign.File, error) {
+	isDamaged := fail.ExitCode(unusable) == fail.Wanting
+	if len(dir.Beside) == 1 {
+		f, err := Unpack(ctx, s, dir.Beside[0], s.Flags.SpoolDir)
+		if err == nil && (isDamaged || dir.Time.Sub(f.Time) < sameJobWithin) &&
+			f.Seal(ctx, foreign.AcceptHashed) == nil && (unusable != nil || f.Revision >= dir.Revision) {
+			dir.Close()
+			why := "has no later revision"
+			if unusable != nil {
+				why = "cannot be used: " + unusable.Error()
+			}
+			s.Note("using the snapshot %s of %s; the data directory beside it %s", f.Name, term.Time(f.Time), why)
+			return f, nil
+		}
+		f.Close()
+	}
+	names := term.Clean(strings.Join(dir.Beside, ", "))
+	if unusable != nil {
+		return dir, fail.Hint(fmt.Errorf("%w; beside the data directory: %s", unusable, names), hint.Join("; ",
+			fail.AdviceOf(unusable), hint.Plain("or pass a snapshot beside it to --from-file")))
+	}
+	s.Note("using the data directory %s, and not %s beside it, which --from-file takes too", dir.Name, names)
+	return dir, nil
 }

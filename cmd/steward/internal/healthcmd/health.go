@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/live"
 )
 
 type healthOptions struct{ watch, freshHash bool }
@@ -298,4 +299,114 @@ func (b *backupReport) text(now time.Time) string {
 			term.Seconds(b.RestoreSeconds))
 	}
 	return text
+}
+
+// thoroughTimeout is for a survey that a repair follows. There, a slow store must not look like none.
+const thoroughTimeout = 30 * time.Second
+
+// Examine returns what `steward health` judges, as the members that access leads to show it. With freshHash,
+// they hash all their data.
+func Examine(ctx context.Context, s *command.Session, access probe.Access, freshHash bool,
+) (health.Input, error) {
+	k, _ := newCheckup(s) // a machine without certificates has no access of its own
+	if k == nil {
+		_, err := s.Cluster()
+		return health.Input{}, err
+	}
+	k.Access = access
+	limit := thoroughTimeout
+	if freshHash {
+		limit = freshHashTimeout
+	}
+	surveying, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	compare := probe.Options{Hash: true, Harmless: !freshHash, HashTimeout: limit}
+	in, err := k.Examine(surveying, checkup.Options{Store: true, Peers: true, Compare: compare})
+	if err == nil {
+		examineMachine(ctx, s, k, &in)
+	}
+	return in, err
+}
+
+// comparison says which data of the members were compared. A difference is a finding.
+type comparison struct {
+	Members  int       `json:"members"`
+	Revision int64     `json:"revision"`
+	Behind   int64     `json:"revisions_behind"`
+	Fresh    bool      `json:"fresh"`
+	Time     time.Time `json:"time"` // the hashes are no newer
+}
+
+// comparisonOf returns nil unless two members were compared.
+func comparisonOf(v *probe.View) *comparison {
+	c := &comparison{Fresh: !v.Kept, Time: v.HashedAt.UTC().Truncate(time.Millisecond)}
+	if c.Members, c.Revision = v.Compared(); c.Members < 2 {
+		return nil
+	}
+	for _, a := range v.Answers {
+		if a.Hash != nil && a.Hash.Revision == c.Revision {
+			c.Behind = max(c.Behind, a.Revision-c.Revision)
+		}
+	}
+	return c
+}
+
+func (c *comparison) printAge(p *term.Page, now time.Time) {
+	age := term.Age(now.Sub(c.Time))
+	if c.Fresh {
+		p.Line("Data of %d members compared %s ago, at revision %d.", c.Members, age, c.Revision)
+		return
+	}
+	p.Line("Data of %d members compared as of a compaction at least %s ago, at revision %d (%d behind).",
+		c.Members, age, c.Revision, c.Behind)
+}
+
+// drawEvery is how often --watch examines the cluster.
+const drawEvery = 2 * time.Second
+
+// watchHealth draws the report until the person quits.
+func watchHealth(ctx context.Context, s *command.Session, k *checkup.Checkup) error {
+	err := live.Show(ctx, s.Stdin, s.Stdout, func(ctx context.Context, draw func(live.Frame)) error {
+		draw(live.Frame{Title: "waiting for the members ..."})
+		w, tick := checkup.NewWatch(k), time.NewTicker(drawEvery)
+		defer tick.Stop()
+		for {
+			survey, cancel := s.SurveyContext(ctx)
+			in, err := w.Next(survey)
+			cancel()
+			if err != nil {
+				return err
+			}
+			outlook := recovery.Outlook{Helps: recovery.Helps(in, health.Judge(in))}
+			draw(healthFrame(s.Call, newHealthReport(s.Call, k.Cluster.Name, in, outlook)))
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-tick.C:
+			}
+		}
+	})
+	if errors.Is(err, live.ErrQuit) {
+		return nil
+	}
+	return err
+}
+
+// healthFrame has an item for each finding.
+func healthFrame(c *command.Call, r healthReport) live.Frame {
+	p := c.Page()
+	r.printState(p, r.Time)
+	p.Line("")
+	frame := live.Frame{Title: command.WatchTitle(r.Time, drawEvery), Text: p.String()}
+	seen := map[string]int{} // a member can have several findings of one kind
+	for _, f := range r.Findings {
+		details, key := c.Page(), fmt.Sprintf("%s %s", f.Kind, f.Member)
+		command.PrintFindingDetails(details, f)
+		seen[key]++
+		frame.Items = append(frame.Items, live.Item{
+			Key: fmt.Sprintf("%s %d", key, seen[key]), Summary: term.Clean(command.FindingTitle(f)),
+			Details: details.String(),
+		})
+	}
+	return frame
 }

@@ -2,8 +2,12 @@ package membercmd
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
@@ -64,4 +68,76 @@ func printAlarms(p *term.Page, alarms []maintain.Alarm) {
 		t.Row(a.Kind, a.Name, a.ID, note)
 	}
 	p.Table(t)
+}
+
+type disarmOptions struct{ kind, force string }
+
+func disarmCommand() *command.Spec {
+	o := new(disarmOptions)
+	return &command.Spec{
+		Name: "disarm", Summary: "disarm alarms whose cause is fixed",
+		Help: `NOSPACE is disarmed if every database is below 90 % of its quota; steward nospace frees the space.
+CORRUPT is disarmed if the hashes of all members are equal. Alarms of removed members are disarmed like the
+others.`,
+		Examples: []string{"steward alarm disarm", "steward alarm disarm --kind NOSPACE"},
+		Flags: []*command.Flag{
+			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), maintenanceForceFlag(&o.force),
+		},
+		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem, Preserves: true,
+		Run: o.run,
+	}
+}
+
+func (o *disarmOptions) run(ctx context.Context, s *command.Session) error {
+	kind := strings.ToUpper(o.kind)
+	if kind != "" && kind != "NOSPACE" && kind != "CORRUPT" {
+		return s.Usage("--kind %s: want NOSPACE or CORRUPT", o.kind)
+	}
+	u, err := newMaintenance(ctx, s, o.force)
+	if err != nil {
+		return err
+	}
+	if u.view, err = u.etcd.LookForDisarm(ctx); err != nil {
+		return err
+	}
+	alarms := append([]maintain.Alarm{}, maintain.Alarms(u.view)...)
+	alarms = slices.DeleteFunc(alarms, func(a maintain.Alarm) bool { return kind != "" && a.Kind != kind })
+	title := "disarmed:"
+	if s.Flags.DryRun {
+		title = "would disarm:"
+	}
+	if len(alarms) > 0 {
+		if err := u.requirePassed(maintain.GatesOfDisarm(u.view, alarms)); err != nil {
+			return err
+		}
+		if !s.Flags.DryRun {
+			if err := u.disarm(ctx, alarms); err != nil {
+				return err
+			}
+		}
+	}
+	return s.Answer(map[string]any{"disarmed": alarms, "dry_run": s.Flags.DryRun}, func(p *term.Page) {
+		if len(alarms) > 0 {
+			p.Line("%s", title)
+		}
+		printAlarms(p, alarms)
+	})
+}
+
+// disarm disarms alarms, and checks that they are not raised again at once.
+func (u *maintenance) disarm(ctx context.Context, alarms []maintain.Alarm) error {
+	if err := u.etcd.Disarm(ctx, u.view, alarms); err != nil {
+		return err
+	}
+	v, err := u.etcd.Look(ctx)
+	if err != nil {
+		return err
+	}
+	for _, a := range maintain.Alarms(v) {
+		if slices.Contains(alarms, a) {
+			return fail.Hint(fmt.Errorf("alarm %s of %s was raised again", a.Kind, a.Name),
+				hint.F("fix its cause first: {steward nospace}, or {steward health}"))
+		}
+	}
+	return nil
 }

@@ -3,13 +3,17 @@ package membercmd
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/upgrade"
@@ -88,4 +92,161 @@ func (o *upgradePlanOptions) run(ctx context.Context, s *command.Session) error 
 		}
 		return s.Answer(p, func(page *term.Page) { page.Line("plan %s is open", p.ID) })
 	})
+}
+
+type upgradeRunOptions struct {
+	source upgrade.Source
+	join   plancmd.JoinOptions
+}
+
+func upgradeRunCommand() *command.Spec {
+	o := new(upgradeRunOptions)
+	return &command.Spec{
+		Name: "run", Args: "[PLAN]", Summary: "execute or resume this machine's part of an upgrade",
+		Help: `Run it on all masters at the same time. Without a flag, it asks you to put the new etcd in
+place when it is this member's turn. Settings that the new version has renamed or removed are changed too.
+After a crash, an error or Ctrl-C, the same command resumes; this machine remembers its flag.`,
+		Examples: []string{
+			"steward member upgrade run --etcd-binary /root/etcd-v3.6.16-linux-amd64/etcd",
+			"steward member upgrade run --image registry.k8s.io/etcd:3.6.16-0",
+			"steward member upgrade run --install-command /root/install-etcd.sh",
+		},
+		Flags: []*command.Flag{
+			command.String(&o.source.Binary, "etcd-binary",
+				"etcd program `FILE` that replaces the one of this machine's unit"),
+			command.String(&o.source.Image, "image", "`IMAGE` that replaces the one of this machine's static pod"),
+			command.String(&o.source.Command, "install-command",
+				"shell `COMMAND` that installs etcd $"+upgrade.VersionVariable),
+			command.Bool(&o.source.Manual, "by-hand", "ask for the new etcd, although an earlier run had another flag"),
+			o.join.CodeFlag(),
+		},
+		Uses:    command.Changing | command.Spool | command.State,
+		Changes: command.ChangesSystem,
+		Run:     o.run,
+	}
+}
+
+func (o *upgradeRunOptions) run(ctx context.Context, s *command.Session) error {
+	source, err := o.checkedSource(s.Call) // before any request
+	if err != nil {
+		return err
+	}
+	id := s.Arg(0)
+	if id == "" {
+		all, err := plancmd.Open(ctx, s)
+		if err != nil {
+			return err
+		}
+		if id, err = all.OpenOf(ctx, upgrade.Kind); err != nil {
+			return err
+		}
+		if p := all.LastDone(ctx, upgrade.Kind); id == "" && p != nil {
+			s.Note("for another upgrade, first: %s", hint.F("{steward member upgrade plan --to VERSION}"))
+			return plancmd.AnswerReached(s, "the last plan is done: "+p.Title)
+		}
+	}
+	if id == "" {
+		return fail.New(fail.Usage, errors.New("no upgrade is planned"),
+			hint.F("{steward member upgrade plan --to VERSION}"))
+	}
+	if err := plancmd.CheckID(id, upgrade.Kind); err != nil {
+		return err
+	}
+	kind := upgradeKind{source: source}
+	j, err := plancmd.Join(ctx, s, id, o.join, kind)
+	if err != nil {
+		return err
+	}
+	return kind.Run(ctx, j, "")
+}
+
+// checkedSource returns the one source of the new etcd, in a form that a run in another directory can use.
+func (o *upgradeRunOptions) checkedSource(c *command.Call) (s upgrade.Source, err error) {
+	given := slices.DeleteFunc(
+		[]command.Variable{&o.source.Binary, &o.source.Image, &o.source.Command, &o.source.Manual},
+		func(flag command.Variable) bool { return !c.Given(flag) })
+	switch s = o.source; {
+	case len(given) > 1:
+		return s, c.Usage("%s cannot be combined with %s", c.FlagName(given[0]), c.FlagName(given[1]))
+	case strings.ContainsFunc(s.Image, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return s, c.Usage("--image %q: want the name of an image", s.Image)
+	case s.Binary != "":
+		s.Binary, err = filepath.Abs(s.Binary)
+	case s.Command != "":
+		s.Dir, err = os.Getwd()
+	}
+	return s, err
+}
+
+// UpgradeKind returns the kind of the plans that change etcd's version.
+func UpgradeKind() plancmd.Kind { return upgradeKind{} }
+
+type upgradeKind struct {
+	plancmd.Base
+	source upgrade.Source // zero for the one that this machine remembers
+}
+
+func (upgradeKind) Owns(name string) bool { return name == upgrade.Kind }
+
+// Party leaves it to joinPart, for which "" is the party of this machine's member.
+func (upgradeKind) Party(*plancmd.Joined) (string, error) { return "", nil }
+
+// joinPart gives the runner the actions of a party. The caller closes the part.
+func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgrade.Part, error) {
+	if err := plancmd.InferEtcd(j.Session, j.Plan); err != nil {
+		return nil, err
+	}
+	access, err := j.Access()
+	if err != nil {
+		return nil, err
+	}
+	site := &upgrade.Site{
+		Control: control.New(j.Machine()), Access: access, Source: k.source,
+		Backup: j.BackupNow, Say: j.Note, Output: j.Stderr,
+	}
+	return site.Join(j.Runner, j.Plan, party)
+}
+
+func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
+	part, err := k.joinPart(j, party)
+	if err != nil {
+		return err
+	}
+	defer part.Close()
+	if party = part.Party(); !j.State.Phase.Finished() && !j.Store.Executes(j.State, party) {
+		lines, warnings, err := part.Inspect(ctx)
+		if err != nil {
+			return err
+		}
+		if err := j.Preview(func(page *term.Page) {
+			plancmd.PrintPlan(page, j.Plan, k)
+			page.Line("")
+			for _, line := range lines {
+				page.Line("here: %s", line)
+			}
+			page.Warn(warnings...)
+		}); err != nil {
+			return err
+		}
+		if err := j.ConfirmPlan(ctx, "Execute the steps of "+party+" on this machine?"); err != nil {
+			return err
+		}
+	}
+	if err := part.Run(ctx); err != nil {
+		if ctx.Err() != nil {
+			j.Note("the plan stays open: repeat this command; before the last restart, you can also run: %s",
+				hint.F("{steward plan rollback %s}", j.Plan.ID))
+		}
+		return err
+	}
+	return j.ShowStatus(ctx, j.Plan.ID)
+}
+
+func (k upgradeKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost) error {
+	part, err := k.joinPart(j, party)
+	if err != nil {
+		return err
+	}
+	defer part.Close()
+	return j.Rollback(ctx, part.Party(), lost)
 }

@@ -17,6 +17,9 @@ import (
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/conf"
 	"etcd-steward/restore"
 	"etcd-steward/restore/keys"
 	"etcd-steward/restore/planner"
@@ -322,4 +325,58 @@ func (d *dataDirOptions) chooseStandby(s *command.Session, o *restore.Options) (
 	mayRefuse := o.BumpRevision != nil && *o.BumpRevision == 0 && !d.allowStaleCaches
 	o.StandbyCache, o.MoveStandby = d.standby.Cache(s), !d.keepStandby && !mayRefuse
 	return nil
+}
+
+// checkRestoreStore reports a missing store together with what else is known to be missing.
+func checkRestoreStore(s *command.Session, o restore.Options) error {
+	if o.File != "" || s.Config.Store != "" {
+		return nil
+	}
+	_, err := s.Config.StoreConfig()
+	missing := fail.Missing{{Problem: err.Error(), Flag: "--store", Example: "URL"}}
+	if st, err := os.Stat(command.ExampleStore); err == nil && st.IsDir() {
+		missing[0].Example = command.ExampleStore
+	}
+	if o.DataDir == "" && o.Etcd == nil {
+		missing = append(missing, fail.Need{Problem: "--data-dir is required", Flag: "--data-dir"})
+	}
+	if !command.HasIdentity(s) {
+		missing = append(missing,
+			fail.Need{Problem: "--identity is required if the backup is encrypted", Flag: "--identity"})
+	}
+	return fail.New(fail.Usage, missing, fail.AdviceOf(err))
+}
+
+// hintMissingFlags adds the complete command to the hint of a `restore data-dir` that lacks flags.
+func hintMissingFlags(s *command.Session, err error) error {
+	missing, ok := errors.AsType[fail.Missing](err)
+	if !ok {
+		return err
+	}
+	examples := map[string]string{"--data-dir": command.UnusedName(command.ExampleDataDir), "--identity": "FILE"}
+	if command.OwnRecipient(command.ExampleIdentity) != "" {
+		examples["--identity"] = command.ExampleIdentity
+	}
+	args := s.RepeatAll()
+	for _, need := range missing {
+		args = append(args, need.Flag)
+		if value := cmp.Or(need.Example, examples[need.Flag]); value != "" {
+			args = append(args, value)
+		}
+	}
+	return command.HintWithExample(err, []hint.Text{fail.AdviceOf(err)}, command.DataDirHint(s, args))
+}
+
+// etcdOfEnvironment returns the member that etcd's own variables describe, as in its pod. It is nil without
+// them, and on a machine that defines an etcd.
+func etcdOfEnvironment(m *host.Machine) *restore.Etcd {
+	of := func(flag string) string { return os.Getenv(conf.FlagVariable(flag)) }
+	e := &restore.Etcd{
+		Label: "the ETCD_* variables", Name: of("name"), DataDir: of("data-dir"), WALDir: of("wal-dir"),
+		PeerURLs: conf.SplitList(of("initial-advertise-peer-urls")), InitialCluster: of("initial-cluster"),
+	}
+	if len(m.Etcds) > 0 || len(e.PeerURLs) == 0 {
+		return nil
+	}
+	return e
 }

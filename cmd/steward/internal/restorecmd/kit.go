@@ -134,3 +134,8 @@ func checkKit(ctx context.Context, s *command.Session, out *planner.RestoredKit,
 	return command.Wanting("", "%s found in the node kit of %s",
 		term.Counted(len(out.Problems), "problem", "problems"), out.Host)
 }
+
+// RestoreKitOfMember is `steward restore kit` as a part of `steward member add`, `replace` and `join`.
+func RestoreKitOfMember(ctx context.Context, s *command.Session, r planner.Replacement) (bool, error) {
+	return nodeOf(s).RestoreReplaced(ctx, r)
+}

@@ -1,6 +1,13 @@
 package restorecmd
 
-import "etcd-steward/cmd/steward/internal/command"
+import (
+	"context"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/restore/drill"
+	"etcd-steward/restore/survivor"
+)
 
 // Command returns `steward restore`. With flags and no command, it restores this machine's data directory.
 func Command() *command.Spec {
@@ -14,4 +21,31 @@ steward restore --to-time TIME [flags]`
 		survivorCommand(), kitCommand(),
 	}
 	return g
+}
+
+// These commands are hidden. etcd and bbolt can end their process, and so each has one of its own.
+const (
+	serveName     = fromfile.ServeName
+	checkerName   = fromfile.CheckerName
+	drillEtcdName = "drill-etcd"
+)
+
+func ownProgram() string { return fromfile.OwnProgram() }
+
+// Children returns the hidden commands that restores and drills start.
+func Children() []*command.Spec {
+	return []*command.Spec{{
+		Name: serveName, Hidden: true, Args: "[MEMBER]", Summary: "replay the log of a copied data directory",
+		RunBare: func(ctx context.Context, c *command.Call) error { return survivor.Serve(ctx, c.Arg(0)) },
+	}, {
+		Name: checkerName, Hidden: true, Args: "FILE", Summary: "print the damage of a db file",
+		RunBare: func(ctx context.Context, c *command.Call) error {
+			return survivor.CheckDatabase(ctx, c.Arg(0), c.Stdout)
+		},
+	}, {
+		Name: drillEtcdName, Hidden: true, Args: "REVISION", Summary: "serve the data directory of a drill",
+		RunBare: func(ctx context.Context, c *command.Call) error {
+			return drill.Serve(ctx, c.Arg(0), c.Stdout)
+		},
+	}}
 }

@@ -3,7 +3,9 @@ package restorecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +22,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/survivor"
@@ -325,4 +328,155 @@ func (s survivors) running(ctx context.Context, urls []string) (all []survivor.R
 		})
 	}
 	return all
+}
+
+// copiedEtcd is the program of a container, in the state directory. It outlasts the command: a person may
+// stop etcd by hand, and type it again.
+const copiedEtcd = "etcd-of-container"
+
+// findProgram adds the program of this machine's container to the options, if no other one is known to fit.
+// It returns an error if the log of this machine's etcd is known to need another one.
+func (s survivors) findProgram(ctx context.Context, o *survivor.Options) error {
+	own, _ := s.machine.Etcd(s.EtcdName())
+	if own == nil || s.databaseOnly || s.Flags.DryRun {
+		return nil
+	}
+	var version string
+	v, _ := control.EtcdVersion(ctx, s.machine, own) // an image need not tell
+	if v != nil {
+		version = v.String()
+	}
+	_, err := control.FindProgram(ctx, o.Programs, o.Own, version)
+	if (err != nil || v == nil) && own.Container && s.etcdBinary == "" {
+		copied, failed := s.copyProgram(own)
+		if failed != nil {
+			s.Warn("etcd's program was not copied from its container: %v", failed)
+		}
+		if disk.Exists(copied) {
+			o.Programs = append(o.Programs, copied)
+		}
+		_, err = control.FindProgram(ctx, o.Programs, o.Own, version)
+	}
+	return err
+}
+
+// KeepEtcdProgram is for a command that stops etcd before `restore survivor` runs. That may need the program
+// of etcd's container, and says so itself if it finds none.
+func KeepEtcdProgram(ctx context.Context, s *command.Session) {
+	run := survivors{s, new(survivorOptions), s.Machine()}
+	o, err := run.options()
+	if err == nil {
+		_ = run.findProgram(ctx, &o)
+	}
+}
+
+func (s survivors) copyProgram(own *host.Workload) (string, error) {
+	state, err := rootdir.MakeState(s.StateDir())
+	if err != nil {
+		return "", err
+	}
+	data, err := own.DataDir()
+	if err != nil {
+		return "", err
+	}
+	to := filepath.Join(state, copiedEtcd)
+	return to, control.CopyRunningProgram(data, to)
+}
+
+// isSilent reports whether an etcd says nothing to whoever connects, as after a start without a quorum. One
+// that only refuses this machine's certificate may be serving others.
+func isSilent(ctx context.Context, a probe.EndpointAccess, e *host.Workload) bool {
+	speaks := func(url string) bool {
+		at, err := a.Parse(url)
+		if err == nil {
+			_, err = a.Handshake(ctx, at)
+		}
+		var failed net.Error
+		return !errors.As(err, &failed) || !failed.Timeout()
+	}
+	urls := askable(e.ClientURLs())
+	return len(urls) > 0 && !slices.ContainsFunc(urls, speaks)
+}
+
+// forceInPlace is `restore survivor --in-place`.
+func (s survivors) forceInPlace(ctx context.Context) error {
+	p, err := s.prepareInPlace()
+	if err != nil {
+		return err
+	}
+	var planned struct {
+		*survivor.Verdict
+		Resume bool `json:"resume"`
+	}
+	if planned.Resume, err = p.Interrupted(); err != nil {
+		return err
+	}
+	show := func(page *term.Page) {
+		page.Line("Resuming an interrupted run. etcd will run without force-new-cluster.")
+	}
+	if !planned.Resume {
+		v, err := p.Check(ctx)
+		if err != nil {
+			return err
+		}
+		planned.Verdict, show = &v, v.PrintInPlace
+		s.fresh.deletions.inspect(ctx, filepath.Join(p.Source.Path, "member", "snap", "db"), 0)
+		if err := s.fresh.deletions.consent(ctx, s.Session); err != nil {
+			return err
+		}
+	}
+	outsider := warnOutsider(ctx, s.Session)
+	if s.Flags.DryRun {
+		return s.Answer(planned, show)
+	}
+	if err := s.Preview(show); err != nil {
+		return err
+	}
+	if err := s.Confirm(ctx, "Force "+p.Etcd.Name+" in place?"); err != nil {
+		return err
+	}
+	started, err := p.Run(ctx)
+	if err != nil {
+		return err
+	}
+	command.ExplainRestart(ctx, s.Session, p.Access, started.Revision)
+	if outsider {
+		defer noteAcceptance(ctx, s.Session)
+	}
+	return s.Answer(started, func(page *term.Page) {
+		page.Line("%s runs at revision %d, without force-new-cluster.", p.Etcd.Name, started.Revision)
+		for _, dir := range started.Kept {
+			page.Line("The previous data is in %s.", dir)
+		}
+		page.Line("Next: %s", hint.F("{steward backup create}"))
+	})
+}
+
+func (s survivors) prepareInPlace() (*survivor.InPlace, error) {
+	for _, v := range append(command.Variables(s.flags()), &s.Flags.SpoolDir) {
+		if s.Given(v) && v != &s.inPlace {
+			return nil, s.Usage("--in-place uses this machine's etcd, and cannot be combined with %s", s.FlagName(v))
+		}
+	}
+	n := nodeOf(s.Session)
+	if err := n.CheckConfigured(s.machine, ""); err != nil {
+		return nil, err
+	}
+	if j, _, err := n.Kept(""); err == nil { // it may hold etcd
+		return nil, fail.Refused(fmt.Errorf("plan %s is unfinished on this machine", j.Plan.ID),
+			hint.F("resume it: %s; undo it: %s", n.Hints.Resume, n.Hints.Rollback))
+	}
+	o, err := s.options()
+	if err != nil {
+		return nil, err
+	}
+	p := &survivor.InPlace{
+		Control: control.New(s.machine), Source: o.From[0], Ask: o.Ask, State: filepath.Dir(o.To),
+		Checker: o.Checker, Say: s.Note,
+	}
+	if p.Etcd, err = s.machine.Etcd(s.EtcdName()); err != nil {
+		return nil, err
+	}
+	p.Access, err = s.Access()
+	return p, err
 }

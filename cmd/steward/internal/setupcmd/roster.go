@@ -4,13 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"path/filepath"
+	"strings"
 
+	"filippo.io/age"
+
+	"etcd-steward/backup/coord"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 )
 
@@ -101,4 +109,103 @@ func (u *setupRun) joinCommand() hint.Text {
 		words = append(words, "--heal")
 	}
 	return hint.F("{steward setup --join %s}", words).Elsewhere()
+}
+
+// checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
+func checkPlugins(m setup.Machine, recipients []string) error {
+	all, err := envelope.ParseRecipients(recipients)
+	for _, r := range all {
+		plugin, ok := r.(interface{ Name() string })
+		if !ok {
+			continue
+		}
+		if err := m.CheckPlugin(plugin.Name()); err != nil {
+			return err
+		}
+		if _, err := age.Encrypt(io.Discard, r); err != nil {
+			return fail.New(fail.Usage, err, "check the recipient, and that its plugin is in root's PATH")
+		}
+	}
+	return err
+}
+
+// chooseSettings returns the settings that the other masters will share.
+func (u *setupRun) chooseSettings(ctx context.Context) (s coord.RosterSettings, err error) {
+	s.LockMode, s.LockDays = u.Config.S3.ObjectLock.Mode, u.Config.S3.ObjectLock.Days
+	s.Recipients, err = u.chooseRecipients(ctx)
+	if u.Config.Encryption.RecipientsFile == "" || u.isPassed("encryption.recipients") {
+		u.answers.Shared = &s
+	}
+	return s, err
+}
+
+// chooseRecipients takes them from flags, the configuration, a new identity or a person.
+func (u *setupRun) chooseRecipients(ctx context.Context) (keys []string, err error) {
+	switch e := u.Config.Encryption; {
+	case u.isPassed("encryption.recipients"):
+		return e.Recipients, nil
+	case len(e.Recipients) > 0 || e.RecipientsFile != "":
+		all, err := u.Config.Recipients()
+		for _, r := range all {
+			keys = append(keys, fmt.Sprint(r))
+		}
+		return keys, err
+	case u.Given(&u.options.newIdentity):
+		return u.newIdentity(u.options.newIdentity)
+	case e.None:
+		return nil, nil
+	case !u.Interactive():
+		return nil, fail.New(fail.Usage, errors.New("no encryption recipients configured"),
+			"add --recipient age1..., --new-identity FILE or --no-encryption")
+	}
+	err = u.askUntilValid(ctx, term.Ask, "Public keys that can read backups (age1...; empty: create an identity):",
+		func(text string) (err error) {
+			if keys = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(keys) == 0 {
+				keys, err = u.newIdentity(setup.DefaultIdentity)
+			} else {
+				_, err = envelope.ParseRecipients(keys)
+			}
+			return err
+		})
+	return keys, err
+}
+
+// newIdentity plans the file of a new identity, and returns its public keys. An existing one is used, never
+// replaced.
+func (u *setupRun) newIdentity(name string) (keys []string, err error) {
+	if name, err = filepath.Abs(name); err != nil {
+		return nil, err
+	}
+	ids, err := envelope.LoadIdentities(name)
+	if err == nil { // whoever has put the file there could read every backup
+		if _, err := rootdir.TrustedFile(name); err != nil {
+			return nil, fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
+				"name a new file; or, if it is yours, pass its public key with --recipient")
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		var id *age.X25519Identity
+		if id, err = age.GenerateX25519Identity(); err == nil {
+			text := fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id)
+			ids, u.identity = []age.Identity{id}, []setup.File{setup.Secret(name, text)}
+		}
+	}
+	for _, id := range ids {
+		key := command.PublicKeyOf(id)
+		if key == "" { // no recipients would mean no encryption
+			return nil, u.Usage("the public key of %s is unknown: pass it with --recipient", name)
+		}
+		keys = append(keys, key)
+	}
+	return keys, err
+}
+
+// identityLeft returns the file of a new identity if it is still on this master, and opens new backups.
+func identityLeft(dir string, recipients []string) string {
+	for _, f := range setup.IdentitiesLeft(dir) {
+		if envelope.HoldsRecipient(recipients, f.Identities) {
+			return f.Path
+		}
+	}
+	return ""
 }

@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path"
@@ -212,4 +213,234 @@ func (x scope) print(name string, words []conf.Argument) truth {
 		}
 	}
 	return yes
+}
+
+// set sets a variable, which stays exported.
+func (x scope) set(name string, v variable) {
+	if len(v.Value) > maxValue {
+		v.Value, v.Unclear = "", "a very long value in "+x.file
+	}
+	v.Source, v.Origin.Name = x.file, name
+	if v.Origin.Kind == conf.InNoFile {
+		v.Origin.Kind = conf.InScript
+	}
+	v.exported = v.exported || x.auto || x.vars[name].exported
+	x.vars[name] = v
+}
+
+// setText sets a variable to a text, or to one that is unclear.
+func (x scope) setText(name, value, unclear string) {
+	x.set(name, variable{Setting: conf.Setting{Value: value, Unclear: unclear}})
+}
+
+// assigned returns the value of an assignment.
+func (x scope) assigned(a *syntax.Assign) (v variable) {
+	switch {
+	case a.Index != nil:
+		v.Unclear = x.at(a, "an array")
+		return v
+	case a.Array != nil:
+		v.list = []string{}
+		for _, elem := range a.Array.Elems {
+			if elem.Index != nil || elem.Value == nil {
+				v.Unclear = x.at(a, "an array")
+				continue
+			}
+			for _, w := range x.expandWords([]*syntax.Word{elem.Value}) {
+				v.list = append(v.list, w.Text)
+				v.Unclear = cmp.Or(v.Unclear, w.Unclear)
+			}
+		}
+	case a.Value != nil:
+		e := x.environ()
+		text, err := expand.Literal(x.config(e), a.Value)
+		if err != nil {
+			e.suspect(x.at(a, describeError(err)))
+		}
+		v.Value, v.Unclear = text, e.unclear
+		if x.sourced > 0 && !a.Append && isLiteral(a.Value) {
+			v.Origin.Kind = conf.InEnvFile
+		}
+	}
+	if !a.Append {
+		return v
+	}
+	old, known := x.vars[a.Name.Value]
+	if !known {
+		old.Unclear = x.doubt
+	}
+	v.Unclear = cmp.Or(old.Unclear, v.Unclear)
+	if v.list == nil {
+		v.Value = old.Value + v.Value
+		return v
+	}
+	if old.list == nil && old.Value != "" {
+		old.list = []string{old.Value}
+	}
+	v.list = slices.Concat(old.list, v.list)
+	return v
+}
+
+// isLiteral reports whether a word is only text.
+func isLiteral(w *syntax.Word) bool {
+	for _, p := range w.Parts {
+		switch p := p.(type) {
+		case *syntax.Lit:
+		case *syntax.SglQuoted:
+			if p.Dollar {
+				return false
+			}
+		case *syntax.DblQuoted:
+			if p.Dollar || !isLiteral(&syntax.Word{Parts: p.Parts}) {
+				return false
+			}
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// declare evaluates export, local, readonly and similar.
+func (x scope) declare(c *syntax.DeclClause) truth {
+	export, options, integer := c.Variant.Value == "export", true, false
+	for _, a := range c.Args {
+		if a.Naked && a.Name == nil {
+			for _, w := range x.expandWords([]*syntax.Word{a.Value}) {
+				switch {
+				case w.Unclear != "":
+					x.suspect(x.at(c, "exported output of a program"))
+				case options && strings.HasPrefix(w.Text, "-"):
+					export = export && !strings.Contains(w.Text, "n") || strings.Contains(w.Text, "x")
+					integer = integer || strings.Contains(w.Text, "i")
+				default:
+					x.exportWord(w.Text, export)
+				}
+			}
+			continue
+		}
+		options = false
+		name := a.Name.Value
+		var v variable
+		if !a.Naked {
+			v = x.assigned(a) // before makeLocal: it can use a variable of the same name
+			if integer {
+				v.Unclear = x.at(c, "an integer variable")
+			}
+		}
+		if c.Variant.Value != "export" && c.Variant.Value != "readonly" {
+			x.makeLocal(name)
+		}
+		if a.Naked {
+			x.exportWord(name, export)
+			continue
+		}
+		v.exported = export
+		x.set(name, v)
+	}
+	return yes
+}
+
+// makeLocal makes a variable local to the current function, if there is one.
+func (s *state) makeLocal(name string) {
+	if _, noted := s.locals[name]; s.locals == nil || noted {
+		return
+	}
+	s.locals[name] = nil
+	if before, ok := s.vars[name]; ok {
+		s.locals[name] = &before
+	}
+	delete(s.vars, name)
+}
+
+// exportWord evaluates NAME or NAME=VALUE after export.
+func (x scope) exportWord(word string, export bool) {
+	name, value, found := strings.Cut(word, "=")
+	v, ok := x.vars[name]
+	switch {
+	case found:
+		x.set(name, variable{Setting: conf.Setting{Value: value}, exported: export})
+	case !export:
+	case ok:
+		v.exported = true
+		x.vars[name] = v
+	default:
+		x.set(name, variable{Setting: conf.Setting{Unclear: x.doubt}, exported: true, unset: true})
+	}
+}
+
+// getopts reads the next option from the positional parameters, or from words of its own.
+func (x scope) getopts(why string, words []conf.Argument) truth {
+	if len(words) < 2 {
+		return unknown
+	}
+	spec, name, args := words[0].Text, words[1].Text, words[2:]
+	if len(args) == 0 {
+		args = x.parameters()
+	}
+	index, clear := 1, words[0].Unclear == "" && words[1].Unclear == ""
+	if v, ok := x.vars["OPTIND"]; ok {
+		index, _ = strconv.Atoi(v.Value)
+		clear = clear && v.Unclear == "" && index > 0 && index <= len(args)+1
+	}
+	for i := range min(index+1, len(args)) {
+		clear = clear && args[i].Unclear == ""
+	}
+	if !clear {
+		for _, name := range []string{"OPTARG", "OPTIND", name} {
+			x.setText(name, "", why)
+		}
+		return unknown
+	}
+	option, index, ok := x.nextOption(spec, args, index)
+	x.setText(name, option, "")
+	x.setText("OPTIND", strconv.Itoa(index), "")
+	return truthOf(ok)
+}
+
+// nextOption returns the option at an argument, and the number of the next argument. OPTARG gets its value.
+func (x scope) nextOption(spec string, args []conf.Argument, index int) (option string, next int,
+	ok bool,
+) {
+	if index > len(args) {
+		return "?", index, false
+	}
+	arg := args[index-1].Text
+	switch {
+	case x.option > 0 && x.option < len(arg): // in the middle of -abc
+	case arg == "--":
+		return "?", index + 1, false
+	case len(arg) < 2 || arg[0] != '-':
+		return "?", index, false
+	default:
+		x.option = 1
+	}
+	option, rest := arg[x.option:x.option+1], arg[x.option+1:]
+	x.option++
+	spec, silent := strings.CutPrefix(spec, ":")
+	at := strings.Index(spec, option)
+	takes := at >= 0 && strings.HasPrefix(spec[at+1:], ":")
+	delete(x.vars, "OPTARG")
+	value := ""
+	switch {
+	case at < 0 || option == ":":
+		value, option = option, "?"
+	case takes && rest != "":
+		value, rest, silent = rest, "", true
+	case takes && index < len(args):
+		index++
+		value, silent = args[index-1].Text, true
+	case takes && silent:
+		value, option = option, ":"
+	case takes:
+		option = "?"
+	}
+	if silent && value != "" {
+		x.setText("OPTARG", value, "")
+	}
+	if rest == "" {
+		x.option = 0
+		index++
+	}
+	return option, index, true
 }

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,9 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
+	"sync"
+	"time"
 
 	"filippo.io/age"
 
@@ -16,6 +20,7 @@ import (
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 	"etcd-steward/internal/platform"
 )
 
@@ -307,4 +312,63 @@ func using(s Secrets, f func() error) (err error) {
 		return f()
 	}
 	return withKeys(s, f)
+}
+
+// isRoutine reports whether a step's output is of interest only if something goes wrong.
+func (j *job) isRoutine() bool {
+	isFinishing := slices.Contains([]Task{Restart, Verify, Enroll, NewCode}, j.Task)
+	return j.Task == CheckKit || (j.Brief && isFinishing)
+}
+
+// holdOutput keeps the output of a task back. release shows it if the task has failed.
+func (j *job) holdOutput() (release func(failure error)) {
+	held := &heldOutput{to: j.Call.Stderr}
+	machine, call := *j.Machine, *j.Call
+	call.Stderr = held
+	// A question must be seen.
+	call.Stdin = &showingInput{from: call.Stdin, held: held}
+	machine.Call = &call
+	j.Machine = &machine
+	slow := time.AfterFunc(plan.RoutineTime, held.show)
+	return func(failure error) {
+		slow.Stop()
+		if failure != nil {
+			held.show()
+		}
+	}
+}
+
+// heldOutput passes only warnings on, until it is shown.
+type heldOutput struct {
+	to io.Writer
+
+	mu      sync.Mutex
+	text    bytes.Buffer
+	isShown bool
+}
+
+func (h *heldOutput) Write(p []byte) (int, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isShown || bytes.HasPrefix(bytes.ToLower(p), []byte("warning:")) {
+		return h.to.Write(p)
+	}
+	return h.text.Write(p)
+}
+
+func (h *heldOutput) show() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.isShown = true
+	_, _ = h.text.WriteTo(h.to) // the next write reports a broken connection
+}
+
+type showingInput struct {
+	from io.Reader
+	held *heldOutput
+}
+
+func (in *showingInput) Read(p []byte) (int, error) {
+	in.held.show()
+	return in.from.Read(p)
 }

@@ -5,19 +5,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
@@ -27,6 +31,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/probe"
+	"etcd-steward/restore/datadir"
 )
 
 // Look returns what this machine knows. It changes nothing.
@@ -329,4 +334,85 @@ func (l *look) findOtherEtcds() {
 			})
 		}
 	}
+}
+
+// readDisk checks this machine's data directory as `restore survivor` does, unless etcd runs on it.
+func (l *look) readDisk(ctx context.Context, running bool) recovery.Disk {
+	switch owner := l.machine.Owner; {
+	case l.own != nil:
+	case owner != nil && owner.DataDir != "":
+		return l.examineDisk(ctx, examiner.Request{Dir: l.machine.Path(owner.DataDir)}, owner.DataDir)
+	case owner != nil, len(l.machine.Missed) > 0:
+		return unknownDisk
+	default:
+		return recovery.Disk{State: recovery.NoData}
+	}
+	dir, err := l.own.DataDir()
+	if err != nil { // the layout is foreign
+		return unknownDisk
+	}
+	id, unknown := l.machine.Whose(l.own)
+	inUse := recovery.Disk{
+		State: recovery.InUse, Dir: dir, Cluster: recovery.ID(id.Cluster), Member: recovery.ID(id.Member),
+	}
+	_, err = os.Lstat(datadir.DBPath(l.machine.Path(dir)))
+	hasFiles := !errors.Is(unknown, host.ErrNoIdentity) || !errors.Is(err, fs.ErrNotExist)
+	if running && hasFiles {
+		return inUse
+	}
+	wal, _ := l.own.WALDir() // if it is unclear, the layout is foreign
+	q := examiner.Request{Dir: l.machine.Path(dir), WALDir: wal}
+	if hasFiles {
+		q.Thorough = &examiner.Thorough{
+			Scratch: filepath.Join(l.StateDir(), "survivors"), Programs: control.Binaries(l.machine, l.own),
+		}
+		q.Thorough.Own, q.Thorough.Checker = fromfile.Children()
+	}
+	found := l.examineDisk(ctx, q, dir)
+	if found.State == recovery.InUse { // etcd has started meanwhile
+		return inUse
+	}
+	return found
+}
+
+var unknownDisk = recovery.Disk{State: recovery.NotChecked, Unchecked: "steward does not know where it is"}
+
+func (l *look) examineDisk(ctx context.Context, q examiner.Request, dir string) recovery.Disk {
+	found := examiner.Directory(ctx, q)
+	l.known = append(l.known, found.ClientURLs...)
+	found.Dir = dir
+	return found.Disk
+}
+
+// findDoubt comes before the survey, since the earlier data may name members that still run.
+func (l *look) findDoubt(ctx context.Context, h *timeline.History) examiner.Founding {
+	suspect := examiner.NewSuspect(l.Session, l.machine, l.own, h)
+	if !l.start.Down {
+		l.doubt = suspect.Doubt(ctx)
+	}
+	for _, earlier := range l.doubt.Earlier {
+		l.known = append(l.known, earlier.ClientURLs...)
+	}
+	return suspect.Founding
+}
+
+// findCauses says why this machine's etcd does not work, and what would keep a new one from working.
+func (l *look) findCauses(ctx context.Context, in health.Input) {
+	f := &l.facts
+	own := examiner.Member{Machine: l.machine, Etcd: l.own, Start: l.start, Ended: l.ended, Roles: in.Roles}
+	own.Doubt = l.doubt
+	own.FindObstacle(ctx, f)
+	if l.own == nil || f.Blank {
+		return
+	}
+	hasQuorum := slices.ContainsFunc(f.Sides, func(s recovery.Side) bool { return s.Quorum })
+	if f.Disk.State == recovery.NoData && !hasQuorum { // a restore is next, and would pass such data over
+		f.Doubt = examiner.Earlier(ctx, l.machine, l.own, examiner.Founding{}).Cause
+	}
+	healthcmd.FindCauses(ctx, own, f)
+	if f.Disk.State == recovery.Sound && control.WrongOwner(l.machine, l.own) != "" {
+		owner, _ := control.DataOwner(l.machine, l.own)
+		f.Disk.RightOwner = owner.String()
+	}
+	healthcmd.ContactPeers(ctx, own, f)
 }

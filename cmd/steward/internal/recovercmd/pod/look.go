@@ -5,18 +5,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/http/httptrace"
+	"net/url"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
+	"etcd-steward/restore/survivor"
 )
 
 // askLimit is how long another member may take to answer.
@@ -228,4 +236,216 @@ func shell() host.Shell {
 		own = "steward"
 	}
 	return host.Shell{Program: own, InKubernetes: host.InPod()}
+}
+
+// survey asks the running members at their client ports, where alone they prove a quorum.
+func (m *member) survey(ctx context.Context, s *sight) {
+	// Another installation is not sent this one's login.
+	answers := append(slices.DeleteFunc(slices.Clone(s.answers), answer.IsStranger), s.own)
+	var endpoints []string
+	for _, a := range answers {
+		for _, listed := range a.members {
+			endpoints = append(endpoints, listed.Reached()...)
+		}
+	}
+	s.view, s.Sides, s.Unasked, s.IsLoginRefused = nil, nil, "", false
+	if len(endpoints) == 0 {
+		return
+	}
+	slices.Sort(endpoints)
+	err := m.lookAt(ctx, s, slices.Compact(endpoints))
+	if err != nil {
+		s.Unasked = err.Error()
+		return
+	}
+	s.Sides = recovery.SidesOf(s.view)
+	for _, a := range s.view.Answers {
+		switch {
+		case errors.Is(a.AuthErr, probe.ErrLoginQuorum) && a.Err != nil:
+			s.Sides = append(s.Sides, lockedSides(answers, a.Endpoint)...)
+		case a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum):
+			s.Unasked, s.IsLoginRefused = a.AuthErr.Error(), true
+		case a.Err != nil && len(a.Certificates) > 0:
+			s.IsLoginRefused = true
+		}
+	}
+	s.Minor, s.OthersMinor = m.etcd.minor(ctx), lowestMinor(s.view)
+	if len(s.Sides) == 0 {
+		s.Unasked = cmp.Or(s.Unasked, s.view.Silence())
+	}
+	isStopped := m.disk.State == recovery.Sound || m.disk.State == recovery.Damaged
+	s.Disk.SurplusStatus = fact.Found(false)
+	if isStopped && recovery.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
+		found := survivor.SurplusOf(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
+		s.Disk.SurplusStatus = found.Status
+		if found.State == fact.Read {
+			s.Disk.Surplus = found.String()
+		}
+	}
+}
+
+// lowestMinor returns the version that the answering voters would choose by themselves.
+func lowestMinor(v *probe.View) (lowest int64) {
+	for _, a := range v.Answering() {
+		minor := minorOf(cmp.Or(a.Downgrade, a.Version))
+		if !a.Learner && (lowest == 0 || minor < lowest) {
+			lowest = minor
+		}
+	}
+	return lowest
+}
+
+// lockedSides describes a member that cannot check a password for lack of a quorum, by what its peer port
+// says.
+func lockedSides(answers []answer, endpoint string) []recovery.Side {
+	for _, a := range answers {
+		side := recovery.Side{Cluster: a.Cluster}
+		for _, listed := range a.members {
+			m := recovery.Member{Name: listed.Name, ID: recovery.ID(listed.ID)}
+			m.PeerURL = cmp.Or(listed.PeerURLs...)
+			if !listed.Learner {
+				side.Voters = append(side.Voters, m)
+			}
+			if listed.Leads(endpoint) && slices.Contains(listed.PeerURLs, a.URL) {
+				side.Members = append(side.Members, m)
+			}
+		}
+		if len(side.Members) > 0 {
+			return []recovery.Side{side}
+		}
+	}
+	return nil
+}
+
+func (m *member) lookAt(ctx context.Context, s *sight, endpoints []string) error {
+	var configured probe.Access
+	session, err := m.session()
+	if err == nil {
+		configured, err = session.Access()
+	}
+	if err != nil {
+		return err
+	}
+	s.access, err = m.etcd.access(configured, endpoints)
+	if err == nil {
+		s.view, err = probe.Look(ctx, s.access, probe.Options{})
+	}
+	return err
+}
+
+// A sound cluster must come up without its store, so the first answer has a short limit.
+const (
+	reachLimit = 5 * time.Second
+	storeLimit = 30 * time.Second
+)
+
+// readStore also fails if the facts are incomplete, since no person would see a warning.
+func (m *member) readStore(ctx context.Context, s *sight) error {
+	session, err := m.session()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := m.etcd.within(ctx, storeLimit)
+	defer cancel()
+	facts := examiner.Store(ctx, session, examiner.FirstOnly)
+	s.HasBackups, s.StoreURL = facts.HasBackups, session.Config.Store
+	if facts.Incomplete != "" {
+		return errors.New(facts.Incomplete)
+	}
+	if facts.Err != nil {
+		return facts.Err
+	}
+	if facts.Point != nil {
+		identities, unread := session.Identities()
+		s.unopened = cmp.Or(unread, facts.Point.NeedIdentity(identities))
+		s.Recorded, err = facts.Recorded(ctx)
+	}
+	if err == nil {
+		s.Store = facts.Store
+	}
+	return err
+}
+
+// readClusters asks only which clusters were replaced. Without an answer, the member goes on as if none was.
+func (m *member) readClusters(ctx context.Context, s *sight) {
+	session, err := m.session()
+	if err != nil || session.Config.Store == "" {
+		return
+	}
+	reaching, cancel := m.etcd.within(ctx, reachLimit)
+	defer cancel()
+	r, err := copies.Within(reaching, session.Repository)
+	if err == nil {
+		reading, cancel := m.etcd.within(ctx, storeLimit)
+		defer cancel()
+		s.Store.Clusters, err = copies.Within(reading, func(ctx context.Context) (timeline.Clusters, error) {
+			return examiner.Clusters(ctx, r)
+		})
+	}
+	if err != nil && ctx.Err() == nil {
+		m.warn("the store cannot tell whether this cluster was replaced", errors.New(causeOf(err)))
+	}
+}
+
+// resolveLimit bounds the lookups for one question. A resolver tries each search domain in turn.
+const resolveLimit = 20 * time.Second
+
+// A patience bounds the wait for an answer. The time of DNS does not count, since slow DNS is not silence.
+type patience struct {
+	mu sync.Mutex
+	// slowest is the longest lookup that has succeeded.
+	slowest time.Duration
+}
+
+// within returns a context that ends after limit, without the time in which its HTTP requests look names up.
+func (p *patience) within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, limit+resolveLimit)
+	ctx, expire := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(limit, func() { expire(context.DeadlineExceeded) })
+	end, began, lookups := time.Now().Add(limit), time.Time{}, 0
+	trace := &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if lookups == 0 {
+				began = time.Now()
+				timer.Stop()
+			}
+			lookups++
+		},
+		DNSDone: func(done httptrace.DNSDoneInfo) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if done.Err == nil {
+				p.slowest = max(p.slowest, time.Since(began))
+			}
+			lookups--
+			if lookups == 0 {
+				end = end.Add(time.Since(began))
+				timer.Reset(time.Until(end))
+			}
+		},
+	}
+	return httptrace.WithClientTrace(ctx, trace), func() { timer.Stop(); cancel() }
+}
+
+// timeLookup learns how slow DNS is before the first survey, if no peer has been asked yet.
+func (p *patience) timeLookup(ctx context.Context, endpoint string) {
+	u, err := url.Parse(endpoint)
+	if err != nil || p.forSurvey() > askLimit {
+		return
+	}
+	ctx, cancel := p.within(ctx, askLimit)
+	defer cancel()
+	_, _ = net.DefaultResolver.LookupIPAddr(ctx, u.Hostname()) // the survey reports that
+}
+
+// lookupsPerSurvey is how often a survey may resolve one member's name. gRPC does not report its lookups.
+const lookupsPerSurvey = 4
+
+// forSurvey returns the limit of a client that is not traced.
+func (p *patience) forSurvey() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return askLimit + min(lookupsPerSurvey*p.slowest, resolveLimit)
 }
