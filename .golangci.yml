@@ -29,7 +29,7 @@ linters:
         rule-06:
           list-mode: lax
           files: ["!$test", "!${config-path}/cmd/**", "!${config-path}/membership/operate/**"]
-          deny: [{pkg: etcd-steward/membership/act, desc: "planning and judging execute nothing"}]
+          deny: [{pkg: etcd-steward/membership/change, desc: "planning and judging execute nothing"}]
         rule-07:
           list-mode: lax
           files: ["!$test", "${config-path}/internal/**", "!${config-path}/internal/backup/**", "!${config-path}/internal/config/**"]

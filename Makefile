@@ -121,14 +121,14 @@ soak-integration: bin/tools/previous bin/tools/promtool bin/tools/coredns
 $(SOAK_TREES): soak-%:
 	@$(SUITE) soak ./$*/...
 soak-kubernetes: $(call kubernetes,1.36)
-	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./cmd/internal/restore/drill ./integration/kubedrill ./integration/kubelet ./restore/kube/...
+	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./restore/drill ./integration/kubedrill ./integration/kubelet ./restore/kube/...
 soak-race:
 	@STEWARD_SYSTEM=1 $(SUITE) race-all $(PKG)
 SOAK ?= 8
-soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestRandom
+soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestCoverRandom
 soak-histories:
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
-	  $(SUITE) race-all ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
+	  $(SUITE) race-all ./backup/rebuild ./backup/changelog/... ./cmd/stewardd || exit; done
 # soak-cmd and soak-integration include these lives.
 SIMULATED = 2000
 REAL      = 100

@@ -22,7 +22,7 @@ func failing(t *testing.T, c Cluster) error {
 	return err
 }
 
-// TestWrongEndpoints covers faults of the whole list; internal/endpoint tests those of single endpoints.
+// TestWrongEndpoints covers faults of the whole list; internal/probe tests those of single endpoints.
 func TestWrongEndpoints(t *testing.T) {
 	other := func() string { return "https://" + lab.FreeAddr(t) }
 	for name, tc := range map[string]struct {

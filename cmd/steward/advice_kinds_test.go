@@ -41,7 +41,7 @@ var untypedAdvice = map[health.Kind]string{
 	"credential-unused":     "advises no command of steward",
 	"record-spooled":        "advises no command of steward",
 	"signature":             "typed in cmd/stewardd: TestOneJudge",
-	"retention":             "its advice comes from cmd/internal/backup/pruning",
+	"retention":             "its advice comes from cmd/internal/pruning",
 	"retention-differs":     "followed in integration/cli: TestSetupClusterSettings",
 	"notify-differs":        "advises no command of steward",
 	"cluster-renamed":       "typed in integration/cli: TestSetupClusterSettings",

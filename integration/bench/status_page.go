@@ -12,7 +12,7 @@ import (
 func (b *bench) statusPage() {
 	// Only a package below cmd can import the page.
 	out, err := exec.CommandContext(b.Context(), "go", "test", "-run", "^$", "-bench", "Request",
-		"-benchtime", "1x", "-count", strconv.Itoa(b.rounds), "etcd-steward/internal/page").CombinedOutput()
+		"-benchtime", "1x", "-count", strconv.Itoa(b.rounds), "etcd-steward/cmd/internal/daemon/page").CombinedOutput()
 	var times []float64
 	var size float64
 	for line := range strings.Lines(string(out)) {

@@ -17,17 +17,17 @@ var (
 	// printers write JSON for other programs.
 	printers = anyOf(
 		`^cmd/steward\b.*\.(?i:encodeAnswer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
-		`^cmd/internal/daemon\.statusJSON$`, `^restore/kube/verify/report\.`,
+		`^cmd/internal/daemon\.statusJSON$`, `^cmd/steward/internal/kubecmd\.`,
 	)
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
-		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/restore/drill\.Serve$`, `^cmd/internal/daemon/notify\.(Send|Child)$`,
+		`^cmd/stewardd\.bootCommand$`, `^restore/drill\.Serve$`, `^cmd/internal/daemon/notify\.(Send|Child)$`,
 		`^membership/pki/certfile\.loadAsUser$`, `^cmd/steward/internal/recovercmd/remote\.`,
 		// Formats that etcd, Kubernetes and Teams define.
 		`^cmd/internal/daemon/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,
-		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
-		`^restore/kube/internal/versions\.`,
+		`^restore/datadir\.`, `^internal/host/conf\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
+		`^restore/kube\.`,
 	)
 )
 

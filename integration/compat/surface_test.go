@@ -95,7 +95,7 @@ func TestSurface(t *testing.T) {
 					current.add("exit codes", o.Name()+" "+o.Val().String())
 				}
 			case *types.TypeName:
-				if o.Type().String() == module+"internal/config.Config" {
+				if o.Type().String() == module+"cmd/internal/config.Config" {
 					schema{into: current, section: "configuration", tag: "yaml"}.addType("", "", o.Type())
 				}
 			}

@@ -42,20 +42,20 @@ type subject struct {
 
 var subjects = []subject{
 	{name: "quorum", pattern: "membership/quorum/*.go"},
-	{name: "cover", pattern: "backup/changes/cover/*.go"},
+	{name: "cover", pattern: "backup/changelog/*.go"},
 	{name: "retention", pattern: "backup/repo/retention/*.go"},
 	{
 		name: "timeline", pattern: "backup/repo/*.go", tests: "Timeline",
 		functions: []string{"NextTimeline", "CutOf", "NewestOf", "newest", "compareProgress"},
 	},
-	{name: "continuity", pattern: "internal/backup/continuity/*.go"},
-	{name: "inventory", pattern: "internal/backup/inventory/*.go"},
+	{name: "continuity", pattern: "backup/timeline/*.go"},
+	{name: "inventory", pattern: "backup/timeline/*.go"},
 	{
-		name: "lineage", pattern: "internal/backup/lineage/*.go", floor: 30,
+		name: "lineage", pattern: "backup/timeline/*.go", floor: 30,
 		files: []string{"verdict.go", "clusters.go", "returned.go", "judge.go", "order.go", "accept.go"},
 	},
 	{
-		name: "incident", pattern: "cmd/internal/incident/*.go", floor: 30,
+		name: "incident", pattern: "cmd/internal/recovery/*.go", floor: 30,
 		skip: "^TestInterleavings(NeedEachSafeguard)?$",
 	},
 	{name: "plan table", pattern: "internal/plan/transition.go", tests: "Transitions"},

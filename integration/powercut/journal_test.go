@@ -20,7 +20,7 @@ import (
 
 const party = "m1"
 
-// newRunner returns the real engine, with actions that swap directories by the calls of restore/act.
+// newRunner returns the real engine, with actions that swap directories by the calls of restore/cluster.
 func newRunner(r *repo.Repo, root string) *plan.Runner {
 	onDir := func(f func(dir, next string) error) func(context.Context, *plan.Task) error {
 		return func(_ context.Context, t *plan.Task) error {

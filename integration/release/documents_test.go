@@ -130,7 +130,7 @@ var goldenReaders = map[string]struct {
 		(.[0].file_time | startswith("2026-01-02"))`},
 	// Only earlier releases read that of an archive. integration/compat has the others.
 	"files/1": {func(g *golden) any { return g.unseal("files/1", new(any)) }, `.rank == "aside"`},
-	// cmd/internal/backup/pruning has TestGoldenPolicy.
+	// cmd/internal/pruning has TestGoldenPolicy.
 	"policy/1":      {func(g *golden) any { return g.unseal("policy/1", new(any)) }, `.host == "m1" and .prunes`},
 	"index/1":       {readIndex, `. == {"with": "indexed", "without": "exit 3"}`},
 	"rolled-back/1": {readRollback, `. == {"with": "original", "without": "abandoned"}`},
@@ -418,7 +418,7 @@ func readPlanSecret(g *golden) any {
 		g.decrypt(g.dir+"/store/main/"+data, g.identities()...))
 }
 
-// readRoster uses the key that the roster names. TestGoldenJoinCode in cmd/internal/provision checks that it
+// readRoster uses the key that the roster names. TestGoldenJoinCode in cmd/internal/setup checks that it
 // is the join code's.
 func readRoster(g *golden) any {
 	var doc struct{ Signature string }

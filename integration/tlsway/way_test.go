@@ -54,7 +54,7 @@ func walk(t *testing.T, l layout) {
 	w.enable()
 	w.rotateLeaf()
 	last := oldOnly
-	if lab.Soaking() { // it takes half of the time, and membership/pki/act rotates CAs in every run
+	if lab.Soaking() { // it takes half of the time, and membership/pki/rollout rotates CAs in every run
 		w.rotateCA()
 		last = newOnly
 	}

@@ -14,7 +14,7 @@ import (
 // the wrong answer for the next kind.
 func TestStoreAbilities(t *testing.T) {
 	parsers := []string{
-		"backup/store.parseURL", "internal/config.relativeFileURL", "cmd/internal/restore/planner.LocalDir",
+		"backup/store.parseURL", "cmd/internal/config.relativeFileURL", "restore/planner.LocalDir",
 	}
 	for p, files := range parseAll(t, false) {
 		for _, f := range files {

@@ -25,10 +25,10 @@ var importRules = []importRule{
 	{"restore", "membership", nil, "cmd connects the two"},
 	{"membership", "backup", nil, "the backup before a change is a function that cmd passes"},
 	{"membership", "restore", nil, "cmd connects the two"},
-	{"", "membership/act", []string{"cmd", "membership/operate"}, "planning and judging execute nothing"},
+	{"", "membership/change", []string{"cmd", "membership/change"}, "planning and judging execute nothing"},
 	// internal/backup is the unexported part of backup: Go would hide backup/internal from restore and cmd.
 	// The other two exceptions are explained at ties.
-	{"internal", "backup", []string{"internal/backup", "internal/config"}, "internal imports no domain"},
+	{"internal", "backup", []string{"internal/backup", "cmd/internal/config"}, "internal imports no domain"},
 	{"internal", "restore", nil, "internal imports no domain"},
 	{"internal", "membership", []string{"internal/probe"}, "internal imports no domain"},
 	{"internal/plan", "internal/host", nil, "the engine does not know what its steps do"},
@@ -42,14 +42,14 @@ var importRules = []importRule{
 	{"", "integration", []string{"integration"}, "the lab is for tests"},
 	{
 		"", "github.com/coreos/go-systemd/v22/dbus",
-		[]string{"internal/host/setup", "integration"},
+		[]string{"internal/host/control", "integration"},
 		"one package starts and stops units",
 	},
 	{"", "github.com/aws", []string{"backup/store", "integration"}, "one package uses S3"},
 	{"", "github.com/Azure", []string{"backup/store", "integration"}, "one package uses Azure"},
 	{
 		"", "go.etcd.io/bbolt",
-		[]string{"backup/dbfile", "restore/datadir", "restore/survivor/internal/salvage", "integration"},
+		[]string{"backup/dbfile", "restore/datadir", "restore/survivor/salvage", "integration"},
 		"one package reads etcd's file, one finishes it, and one makes a new one of a damaged one",
 	},
 	{
@@ -64,7 +64,7 @@ var importRules = []importRule{
 	},
 	{
 		"", "k8s.io",
-		[]string{"restore/kube", "internal/host/cri", "integration"},
+		[]string{"restore/kube", "cmd/internal/health/diagnosis", "integration"},
 		"only restore/kube knows Kubernetes, and one package its container runtime",
 	},
 	{"", "sigs.k8s.io", []string{"restore/kube", "integration"}, "only restore/kube knows Kubernetes"},
@@ -91,11 +91,11 @@ var ties = []tie{
 	{"internal/probe", "membership/quorum"},
 	// The released API of membership has config.Cluster and host.ClientTLS, and the methods of config.Cluster
 	// return types of backup. TestGoAPI refuses to move any of them, even behind an alias.
-	{"membership/operate", "internal/config"},
-	{"membership/pki/check/collect", "internal/config"},
+	{"membership/change", "cmd/internal/config"},
+	{"membership/pki/check", "cmd/internal/config"},
 	// These find the daemon's certificates and etcd's endpoints as the daemon does.
-	{"membership/pki/certfile", "internal/config"},
-	{"membership/pki/act", "internal/config"},
+	{"membership/pki/certfile", "cmd/internal/config"},
+	{"membership/pki/rollout", "cmd/internal/config"},
 }
 
 // An importGraph has the imports of each package of this module.
@@ -122,14 +122,14 @@ func TestImports(t *testing.T) {
 // TestIndirectImports: a rule sees through other packages, and a tie excuses no further import.
 func TestIndirectImports(t *testing.T) {
 	rule, graph := importRule{of: "membership", forbidden: "backup"}, importGraph{
-		"membership/act":     {"fmt", "internal/config"},
-		"membership/operate": {"internal/config"},
-		"internal/config":    {"backup/store"},
+		"membership/change":     {"fmt", "cmd/internal/config"},
+		"membership/change": {"cmd/internal/config"},
+		"cmd/internal/config":    {"backup/store"},
 	}
 	for name, want := range map[string][]string{
-		"membership/act":     {"membership/act", "internal/config", "backup/store"},
-		"membership/operate": nil,
-		"internal/config":    nil,
+		"membership/change":     {"membership/change", "cmd/internal/config", "backup/store"},
+		"membership/change": nil,
+		"cmd/internal/config":    nil,
 	} {
 		if got := rule.violation(graph, name); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
@@ -144,7 +144,7 @@ func TestLinked(t *testing.T) {
 		"cmd/stewardd": {"k8s.io/api", "k8s.io/apimachinery", "k8s.io/client-go", module + "restore/kube"},
 		"cmd/steward": {
 			"k8s.io/client-go/kubernetes", "k8s.io/client-go/discovery", "k8s.io/kubectl",
-			module + "restore/kube/kubetest", "github.com/nicholas-fedor/shoutrrr",
+			module + "integration/kubetest", "github.com/nicholas-fedor/shoutrrr",
 		},
 	} {
 		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+program).Output()

@@ -81,7 +81,7 @@ func TestCrashChild(t *testing.T) {
 // run starts a process for the trial, and says whether it was killed.
 func (j trial) run(t *testing.T) (killed bool) {
 	t.Helper()
-	return crash.Run(t, "membership/act", "TestCrashChild", j)
+	return crash.Run(t, "membership/change", "TestCrashChild", j)
 }
 
 // chain kills the trial at every point that it comes to, once each, and continues with the same trial, until

@@ -248,7 +248,7 @@ type trial struct {
 
 func (j trial) run(t *testing.T) (killed bool) {
 	t.Helper()
-	return crash.Run(t, "restore/act", "TestCrashChild", j)
+	return crash.Run(t, "restore/cluster", "TestCrashChild", j)
 }
 
 // TestCrashChild is a process of TestCrash: it executes the parts of all machines.

@@ -177,7 +177,7 @@ func (tr trial) start(party string) func() outcome {
 	out := outcome{Code: -1}
 	var done sync.WaitGroup
 	done.Go(func() {
-		for crash.Run(tr.m.t, "membership/pki/act", "TestCommand", tr) {
+		for crash.Run(tr.m.t, "membership/pki/rollout", "TestCommand", tr) {
 			continue
 		}
 		_ = json.Unmarshal(must(os.ReadFile(tr.file("outcome-"+party))), &out)
