@@ -209,7 +209,8 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *object.Ma
 		ID: object.NewSnapshotID(c.contentTime(res)), Cluster: c.Repo.Cluster(), Timeline: c.located.Timeline,
 		Database: verify.Database(full.Info, full.SHA256), Source: base.Source,
 		MadeFrom: &object.MadeFrom{
-			Snapshot: base.ID, Revision: base.Database.Revision, Segments: repo.CountSegments(c.located.Segments...),
+			Snapshot: base.ID, Revision: base.Database.Revision,
+			Segments:      repo.CountSegments(c.located.Segments...),
 			AssumedLeases: len(res.Assumed),
 			Made:          c.begun.UTC().Truncate(time.Millisecond), Host: c.Host,
 			Steward: version.Get().Version,

@@ -58,12 +58,13 @@ func newIndexedLog(t *testing.T, seed uint64, timelines uint32, mishaps int) *in
 	}
 	a, b := repotest.NewHost(t, "a"), repotest.NewHost(t, "b")
 	l.hosts = [2]*repo.Repo{l.open(t).Trusting(a.Policy(b)), l.open(t).Trusting(b.Policy(a))}
-	counting := storetest.WithHooks(l.st, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
-		if op == "get" && strings.Contains(key, ".chg.") {
-			l.downloads.Add(1)
-		}
-		return nil
-	}})
+	counting := storetest.WithHooks(l.st,
+		storetest.Hooks{Before: func(_ context.Context, op, key string) error {
+			if op == "get" && strings.Contains(key, ".chg.") {
+				l.downloads.Add(1)
+			}
+			return nil
+		}})
 	l.repo = must(repo.Open(t.Context(), counting, "main")).Trusting(a.Policy(b))
 	content, info := snapshotFile(t, indexedKeys)
 	for cut := range timelines {
@@ -133,7 +134,9 @@ func (l *indexedLog) change(live map[int]revision.KeyValue, at object.Revision) 
 }
 
 // store stores a segment with time marks at random places, and possibly none.
-func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *changelog.IndexBuilder, host int) {
+func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *changelog.IndexBuilder,
+	host int,
+) {
 	h := changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, Host: "h", Steward: "test", EtcdVersion: "3.7.3", Created: l.now,
 		First: events[0].Revision, Last: events[len(events)-1].Revision, Events: int64(len(events)),
@@ -149,7 +152,9 @@ func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *ch
 	}
 	mark := func(r object.Revision) {
 		if l.now = l.now.Add(time.Second); l.random.IntN(2) == 0 {
-			add(changelog.Record{Kind: changelog.KindTime, Time: changelog.TimeMark{Revision: r, Time: l.now}})
+			add(changelog.Record{
+				Kind: changelog.KindTime, Time: changelog.TimeMark{Revision: r, Time: l.now},
+			})
 		}
 	}
 	for _, ev := range events {

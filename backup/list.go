@@ -132,7 +132,8 @@ func usable(r *repo.Repo, older, shown []repo.Entry, rows []verify.Backup) (snap
 		snaps = append(snaps, changelog.Snapshot{Entry: e, Compact: changelog.UnknownCompact})
 	}
 	for i, e := range shown {
-		if rows[i].Compact != changelog.UnknownCompact && rows[i].Good() && r.Trust().Decides(rows[i].Signed) {
+		if rows[i].Compact != changelog.UnknownCompact && rows[i].Good() &&
+			r.Trust().Decides(rows[i].Signed) {
 			snaps = append(snaps, changelog.Snapshot{Entry: e, Compact: rows[i].Compact})
 		}
 	}

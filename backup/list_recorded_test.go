@@ -92,7 +92,9 @@ func TestSeveralRestores(t *testing.T) {
 		{ClusterID: 9, Timeline: line(3), Restored: at(4)},
 	}, at(8))}
 	for _, m := range marked {
-		a.Windows = append(a.Windows, MomentWindow{Window: changelog.Window{Timeline: m.Timeline}, Until: m.Time})
+		a.Windows = append(a.Windows, MomentWindow{
+			Window: changelog.Window{Timeline: m.Timeline}, Until: m.Time,
+		})
 	}
 	a.sortByTime()
 	for i, want := range []RecordedThrough{

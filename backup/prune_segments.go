@@ -144,7 +144,8 @@ func (q *removalQueue) moveTo(ctx context.Context, r *repo.Repo, p *retention.Pr
 // leaveLocked takes the folds between two locked segments out of the queue, and counts them as locked. Under
 // a long Object Lock, most expired segments wait for weeks, and each prune would plan and probe all of them.
 // A member without a lock is removed when that of a neighbour ends.
-func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time) retention.SegmentsRemoved {
+func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time,
+) retention.SegmentsRemoved {
 	until := make([]time.Time, len(q.later))
 	lockOf := func(key string) (time.Time, bool) {
 		info, err := r.Store().Head(ctx, key) // after an error, the plan probes each member

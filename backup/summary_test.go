@@ -175,7 +175,8 @@ func (l *longLog) testObserver(t *testing.T) {
 	var o repo.Observer
 	expect := func(what string, maxAge time.Duration, want int) {
 		t.Helper()
-		if got := repo.CountSegments(must(o.View(t.Context(), l.repo, maxAge)).Catalog.Segments...); got != want {
+		if got := repo.CountSegments(must(o.View(t.Context(), l.repo,
+			maxAge)).Catalog.Segments...); got != want {
 			t.Errorf("%s: %d segments, want %d", what, got, want)
 		}
 	}

@@ -155,7 +155,8 @@ func (v *View) Close() error { return v.file.Close() }
 
 // History returns the changes of a range of keys in a span, oldest first. They can be trusted only if the
 // iteration ends without an error. A Change is valid until the next one.
-func History(ctx context.Context, s *point.Span, r query.Range, o ViewOptions) iter.Seq2[query.Change, error] {
+func History(ctx context.Context, s *point.Span, r query.Range, o ViewOptions,
+) iter.Seq2[query.Change, error] {
 	return (&View{options: o}).History(ctx, s, r)
 }
 

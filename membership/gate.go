@@ -37,8 +37,9 @@ const (
 // String returns the rule and the evidence.
 func (g Gate) String() string { return g.Rule + ": " + g.Evidence }
 
-// PassGates refuses with exit code 4, unless all gates can be overridden and force gives the reason. It returns
-// those that were overridden, as warnings. advise explains what makes a gate hold; nil: its Safe does.
+// PassGates refuses with exit code 4, unless all gates can be overridden and force gives the reason. It
+// returns those that were overridden, as warnings. advise explains what makes a gate hold; nil: its Safe
+// does.
 func PassGates(gates []Gate, force string, advise func(Gate) hint.Text) (overridden []string, err error) {
 	var hard, soft []Gate
 	for _, g := range gates {

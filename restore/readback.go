@@ -65,8 +65,8 @@ type ReadbackResult struct {
 	Members  []ReadbackMember `json:"members"`
 }
 
-// ReadBack verifies the members. One that differs or cannot be read is in the result, and is no error. Damaged
-// backups, and a change log that contradicts a recorded HashKV, are fail.Wanting.
+// ReadBack verifies the members. One that differs or cannot be read is in the result, and is no error.
+// Damaged backups, and a change log that contradicts a recorded HashKV, are fail.Wanting.
 func ReadBack(ctx context.Context, o ReadbackOptions) (res ReadbackResult, err error) {
 	res.Origin = o.Origin
 	at := point.Point{ID: o.Origin.Snapshot, Revision: o.Origin.Revision, Without: o.Without}
@@ -109,7 +109,8 @@ func ReadBack(ctx context.Context, o ReadbackOptions) (res ReadbackResult, err e
 }
 
 // rebuildPoint writes the point's database to f.
-func rebuildPoint(ctx context.Context, o ReadbackOptions, l *point.Located, f *os.File) (*rebuild.Result, error) {
+func rebuildPoint(ctx context.Context, o ReadbackOptions, l *point.Located, f *os.File,
+) (*rebuild.Result, error) {
 	m := l.Snapshot
 	cache := standby.Cache{Dir: o.StandbyCache, Identities: o.Identities, Progress: o.Progress, Note: o.Note}
 	cached, err := cache.Fetch(ctx, m, f)
@@ -197,7 +198,8 @@ type memberReading struct {
 }
 
 // compareMembers compares the keys of a file with those that each member has at its first revision.
-func compareMembers(ctx context.Context, o ReadbackOptions, f *dbfile.File, info dbfile.Info) ([]ReadbackMember, error) {
+func compareMembers(ctx context.Context, o ReadbackOptions, f *dbfile.File, info dbfile.Info,
+) ([]ReadbackMember, error) {
 	spans, records, err := splitRecords(ctx, f, info.Revision)
 	if err != nil {
 		return nil, err

@@ -128,8 +128,8 @@ func (p CoverPlan) Bytes() int64 {
 // Cover chooses how to reach a revision: with the snapshot of that very revision; otherwise with the newest
 // one below it and the fewest segments; otherwise with the nearest one above that still holds it. The last
 // would often be the cheapest, but whatever the log does not hold would then be too new: users, roles, and
-// leases that ended in between. Pass only snapshots and segments that may be used. The error is *UnreachableError
-// (fail.Unsafe).
+// leases that ended in between. Pass only snapshots and segments that may be used. The error is
+// *UnreachableError (fail.Unsafe).
 func Cover(snaps []Snapshot, segs []object.Segment, t object.Timeline, r object.Revision) (CoverPlan, error) {
 	snaps, segs = onTimeline(t, snaps, segs)
 	plan := CoverPlan{Timeline: t, Revision: r}
@@ -236,9 +236,9 @@ func (u *UnreachableError) nearestHint() hint.Text {
 	return hint.F("the nearest restore points: %s", strings.Join(take, ", or "))
 }
 
-// PreferOldest splits the segments of one timeline into those with a revision that no segment received earlier by
-// the store has, and the rest. The rest adds no revision, so whatever is put beside a log later is neither
-// needed nor chosen. Both are in the order of object.SortSegments.
+// PreferOldest splits the segments of one timeline into those with a revision that no segment received
+// earlier by the store has, and the rest. The rest adds no revision, so whatever is put beside a log later is
+// neither needed nor chosen. Both are in the order of object.SortSegments.
 func PreferOldest(segs []object.Segment) (first, rest []object.Segment) {
 	first = slices.Clone(segs)
 	slices.SortFunc(first, ByAge)

@@ -54,8 +54,8 @@ func TestOrderOfListing(t *testing.T) {
 	}
 }
 
-// TestNearByTime: SegmentsNear chooses by time, also if a late recorder wrote the lower revisions, and returns the
-// segments by revision.
+// TestNearByTime: SegmentsNear chooses by time, also if a late recorder wrote the lower revisions, and
+// returns the segments by revision.
 func TestNearByTime(t *testing.T) {
 	var segs []object.Segment
 	for _, timeline := range []object.Timeline{line, other} {
@@ -73,7 +73,9 @@ func TestNearByTime(t *testing.T) {
 
 // TestRewindLimit: every revision that etcd can compact at is a limit, and none is taken for UnknownCompact.
 func TestRewindLimit(t *testing.T) {
-	for compact, want := range map[object.Revision]object.Revision{UnknownCompact: 5, 0: 1, 1: 1, 2: 2, 5: 5, 6: 5} {
+	for compact, want := range map[object.Revision]object.Revision{
+		UnknownCompact: 5, 0: 1, 1: 1, 2: 2, 5: 5, 6: 5,
+	} {
 		if ws := Windows([]Snapshot{snap(5, compact)}, nil); len(ws) != 1 || ws[0].From != want {
 			t.Errorf("compacted at %d: %+v, want a window from %d", compact, ws, want)
 		}

@@ -49,8 +49,8 @@ func TestPrefer(t *testing.T) {
 	}
 }
 
-// TestCoverCost: covers, windows, overlaps and orphans of 100,000 overlapping segments take a bounded number of
-// steps each. Steps are counted, not timed.
+// TestCoverCost: covers, windows, overlaps and orphans of 100,000 overlapping segments take a bounded number
+// of steps each. Steps are counted, not timed.
 func TestCoverCost(t *testing.T) {
 	const n = 100_000
 	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))

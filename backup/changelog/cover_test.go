@@ -165,7 +165,8 @@ func show(snaps []Snapshot, segs []object.Segment) (out string) {
 	return out
 }
 
-// TestCoverExhaustive: every repository of up to two snapshots and any set of the segments over four revisions.
+// TestCoverExhaustive: every repository of up to two snapshots and any set of the segments over four
+// revisions.
 func TestCoverExhaustive(t *testing.T) {
 	const top = 4
 	var all []object.Segment
@@ -197,8 +198,8 @@ func TestCoverExhaustive(t *testing.T) {
 	}
 }
 
-// TestCoverRandom: larger repositories, with overlaps, identical duplicates and several snapshots, in any order of
-// listing.
+// TestCoverRandom: larger repositories, with overlaps, identical duplicates and several snapshots, in any
+// order of listing.
 func TestCoverRandom(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

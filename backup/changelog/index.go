@@ -192,13 +192,13 @@ func (d *OutlineDigest) Sum() uint64 {
 const (
 	indexMagic = "etcd-steward/index/1\n"
 
-	// An index is due after an hour, or as many segments as an hour has by default. Fewer than indexMinSegments
-	// are not worth one.
+	// An index is due after an hour, or as many segments as an hour has by default. Fewer than
+	// indexMinSegments are not worth one.
 	indexPeriod      = time.Hour
 	indexMaxSegments = 360
 	indexMinSegments = 16
-	// An index is also due when it takes indexDueBytes of memory. A segment that would take it beyond indexMaxBytes
-	// is left out.
+	// An index is also due when it takes indexDueBytes of memory. A segment that would take it beyond
+	// indexMaxBytes is left out.
 	indexDueBytes = 8 << 20
 	indexMaxBytes = 12 << 20
 	// keyOverhead is the memory of a key in the IndexBuilder's map, beside its bytes.
@@ -324,7 +324,8 @@ func (b *IndexBuilder) End(s object.Segment, sum [sha256.Size]byte) *BuiltIndex 
 	return nil
 }
 
-// Close returns the index of the completed segments, or nil if those are too few. The IndexBuilder is then empty.
+// Close returns the index of the completed segments, or nil if those are too few. The IndexBuilder is then
+// empty.
 func (b *IndexBuilder) Close() *BuiltIndex {
 	defer func() { *b = IndexBuilder{} }()
 	if b.segments < indexMinSegments {

@@ -96,7 +96,9 @@ func (q IndexQuestion) Search(ctx context.Context, r *repo.Repo, ids []age.Ident
 		inRange := q.Wants
 		q.Wants = func(key []byte) bool { return inRange(key) && needs(key) }
 	}
-	return &IndexSearch{IndexQuestion: q, repo: r, identities: ids, indexes: indexes, overlapped: repo.OverlappedAmong(segs)}
+	return &IndexSearch{
+		IndexQuestion: q, repo: r, identities: ids, indexes: indexes, overlapped: repo.OverlappedAmong(segs),
+	}
 }
 
 // Outlines returns an item for each of the next segments, which have no folds. It is nil if the segment must
@@ -136,7 +138,8 @@ func (s *IndexSearch) choose(x *index, name object.Segment, segs []object.Segmen
 		case o == nil || s.kept > keptIndexesMax || s.overlapped(seg):
 		case s.At > 0 && !o.hasLastValue(wanted, s.At):
 			all[i] = o
-		case s.At == 0 && !slices.ContainsFunc(o.events, func(e outlineEvent) bool { return wanted[e.life()] }):
+		case s.At == 0 && !slices.ContainsFunc(o.events,
+			func(e outlineEvent) bool { return wanted[e.life()] }):
 			all[i] = &Outline{marks: o.marks}
 		}
 	}
@@ -205,7 +208,8 @@ func ReadWhole(ctx context.Context, r *repo.Repo, s object.Segment) (data []byte
 }
 
 // loadIndex reads an index, and checks every byte of it.
-func loadIndex(ctx context.Context, r *repo.Repo, name object.Segment, ids []age.Identity) (_ *index, err error) {
+func loadIndex(ctx context.Context, r *repo.Repo, name object.Segment, ids []age.Identity,
+) (_ *index, err error) {
 	stored, err := ReadWhole(ctx, r, name)
 	if err != nil {
 		return nil, err
@@ -248,8 +252,8 @@ type IndexProblem struct {
 	Differs object.Segment
 }
 
-// CheckIndexes compares the usable ones of the indexes with segments. digests has the Sum of each segment that was
-// read, by its key.
+// CheckIndexes compares the usable ones of the indexes with segments. digests has the Sum of each segment
+// that was read, by its key.
 func CheckIndexes(ctx context.Context, r *repo.Repo, indexes, segs []object.Segment, ids []age.Identity,
 	digests map[string]uint64,
 ) (all []IndexProblem) {

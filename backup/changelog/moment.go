@@ -46,7 +46,8 @@ func (m Mark) isOfLog() bool { return m.Kind <= MarkClosed }
 func (m Mark) WasNewest() bool { return m.Kind != MarkClosed && m.Kind != MarkStreamed }
 
 const (
-	// TimePrecision is how far the state that a time resolves to can be from that time, by the recorder's clock.
+	// TimePrecision is how far the state that a time resolves to can be from that time, by the recorder's
+	// clock.
 	TimePrecision = time.Second
 	// notedWithin is how far apart a MarkNoted mark and the one before it are, unless the recorder was away.
 	notedWithin = 6 * time.Second

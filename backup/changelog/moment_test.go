@@ -97,7 +97,9 @@ func TestResolve(t *testing.T) {
 // TestAmbiguous: if two timelines were recorded at a time, the user must choose one.
 func TestAmbiguous(t *testing.T) {
 	ws := []Window{{Timeline: line, From: 1, To: 50}, {Timeline: other, From: 1, To: 50}}
-	marks := []Mark{mark(10, 0), mark(20, 100), {other, 5, at(50), MarkSampled}, {other, 9, at(150), MarkSampled}}
+	marks := []Mark{
+		mark(10, 0), mark(20, 100), {other, 5, at(50), MarkSampled}, {other, 9, at(150), MarkSampled},
+	}
 	_, err := ResolveTime(ws, marks, object.Timeline{}, at(70), at(1000))
 	if err == nil || fail.ExitCode(err) != fail.Unsafe ||
 		!strings.Contains(err.Error(),
@@ -167,7 +169,8 @@ func TestNear(t *testing.T) {
 		t.Errorf("got %d segments from %v", len(got), got[0].ID.Time())
 	}
 	if len(SegmentsNear(segs, at(-100), NearDefault)) != NearDefault ||
-		len(SegmentsNear(segs, at(10000), NearDefault)) != NearDefault || len(SegmentsNear(nil, at(0), NearDefault)) != 0 {
+		len(SegmentsNear(segs, at(10000), NearDefault)) != NearDefault ||
+		len(SegmentsNear(nil, at(0), NearDefault)) != 0 {
 		t.Error("the ends")
 	}
 }

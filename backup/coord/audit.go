@@ -59,7 +59,8 @@ func (e AuditEntry) isPlausible() bool {
 	if e.SudoUser != "" {
 		names = append(names, e.SudoUser)
 	}
-	return commandForm.MatchString(e.Command) && len(e.Subjects) <= maxAuditWords && len(e.Flags) <= maxAuditWords &&
+	return commandForm.MatchString(e.Command) && len(e.Subjects) <= maxAuditWords &&
+		len(e.Flags) <= maxAuditWords &&
 		e.Exit >= 0 && e.Exit <= 255 && e.Started.Unix() > 0 &&
 		!slices.ContainsFunc(names, func(name string) bool { return !auditNameForm.MatchString(name) })
 }
@@ -68,13 +69,15 @@ func auditKey(id object.SnapshotID) string {
 	return object.AuditPrefix + id.Time().Format("2006-01") + "/" + string(id) + ".json"
 }
 
-// AppendAudit stores an entry of a command that ended at a time, with the store's Object Lock. Without a signer,
-// the entry is not signed.
-func AppendAudit(ctx context.Context, docs *object.Documents, e AuditEntry, ended time.Time, by *trust.Signer) error {
+// AppendAudit stores an entry of a command that ended at a time, with the store's Object Lock. Without a
+// signer, the entry is not signed.
+func AppendAudit(ctx context.Context, docs *object.Documents, e AuditEntry, ended time.Time, by *trust.Signer,
+) error {
 	e.ID, e.Started = object.NewSnapshotID(ended), e.Started.UTC().Truncate(time.Millisecond)
 	e.Host, e.User, e.SudoUser = asName(e.Host), asName(e.User), asName(e.SudoUser)
 	e.Steward = asName(e.Steward)
-	e.Subjects, e.Flags = e.Subjects[:min(len(e.Subjects), maxAuditWords)], e.Flags[:min(len(e.Flags), maxAuditWords)]
+	e.Subjects, e.Flags = e.Subjects[:min(len(e.Subjects), maxAuditWords)],
+		e.Flags[:min(len(e.Flags), maxAuditWords)]
 	if !e.isPlausible() {
 		return fmt.Errorf("invalid audit entry %+v", e)
 	}
@@ -118,7 +121,8 @@ type listedAuditEntry = object.Named[object.SnapshotID]
 
 func credibleTime(n listedAuditEntry) time.Time { return object.CredibleTime(n.ID, n.Modified) }
 
-// ReadAudit returns the newest entries, whoever signed them. Its memory depends only on last. docs needs a policy.
+// ReadAudit returns the newest entries, whoever signed them. Its memory depends only on last. docs needs a
+// policy.
 func ReadAudit(ctx context.Context, docs *object.Documents, last int) (*AuditLog, error) {
 	log := &AuditLog{Records: []AuditRecord{}}
 	var listed []listedAuditEntry

@@ -67,8 +67,8 @@ const (
 
 // leaseRecord is the lease object of one job.
 type leaseRecord struct {
-	// Lease is random for every TakeLease, Nonce for every write, so that no two writes have the same content or
-	// ETag.
+	// Lease is random for every TakeLease, Nonce for every write, so that no two writes have the same content
+	// or ETag.
 	Lease string `json:"lease"`
 	Nonce string `json:"nonce"`
 	LeaseStatus
@@ -85,8 +85,8 @@ type LeaseStatus struct {
 	Until      time.Time `json:"-"` // when it expires unless renewed, approximately, by this clock
 }
 
-// Lease is the result of a claim. Renew, Finish and Release work only if the outcome was LeaseMine. It is safe for
-// concurrent use.
+// Lease is the result of a claim. Renew, Finish and Release work only if the outcome was LeaseMine. It is
+// safe for concurrent use.
 type Lease struct {
 	docs *object.Documents
 	key  string
@@ -113,8 +113,8 @@ func (l *Lease) Status() LeaseStatus {
 	return s
 }
 
-// TakeLease claims a tick of a job, whose object has the given key (coordination/...). It returns the Lease for
-// every outcome. An expired lease is taken over. Only the store's clock decides whether it has expired.
+// TakeLease claims a tick of a job, whose object has the given key (coordination/...). It returns the Lease
+// for every outcome. An expired lease is taken over. Only the store's clock decides whether it has expired.
 func TakeLease(ctx context.Context, st store.Store, key string, c LeaseClaim) (*Lease, LeaseOutcome, error) {
 	if !strings.HasPrefix(key, object.CoordinationPrefix) || key == clockKey || c.Holder == "" ||
 		c.Tick.IsZero() || c.TTL < ttlMin || c.TTL > ttlMax {
@@ -308,8 +308,8 @@ func (l *Lease) confirm(ctx context.Context) {
 	}
 }
 
-// Finish records the tick as done and releases the lease. After ErrLeaseLost another holder has the tick, and the
-// work may be done twice.
+// Finish records the tick as done and releases the lease. After ErrLeaseLost another holder has the tick, and
+// the work may be done twice.
 func (l *Lease) Finish(ctx context.Context, result string) error {
 	result = result[:min(len(result), leaseResultMax)]
 	return l.update(ctx, "finish", func(r *leaseRecord) {

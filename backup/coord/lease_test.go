@@ -145,8 +145,8 @@ func TestLeaseGone(t *testing.T) {
 	}
 }
 
-// TestLeaseClocks checks that a machine with a wrong clock neither takes a lease early nor waits forever, as only
-// the store's clock decides.
+// TestLeaseClocks checks that a machine with a wrong clock neither takes a lease early nor waits forever, as
+// only the store's clock decides.
 func TestLeaseClocks(t *testing.T) {
 	st, dir := fileStore(t)
 	for _, at := range []time.Duration{-24 * time.Hour, 0, 24 * time.Hour} {
@@ -167,7 +167,8 @@ func TestLeaseClocks(t *testing.T) {
 	}
 }
 
-// TestLeaseHugeResult checks that nobody can block a schedule with a result that becomes larger when it is copied.
+// TestLeaseHugeResult checks that nobody can block a schedule with a result that becomes larger when it is
+// copied.
 func TestLeaseHugeResult(t *testing.T) {
 	st, dir := fileStore(t)
 	doc, err := object.Seal(leaseKind, leaseFormat, leaseRecord{LeaseStatus: LeaseStatus{Result: strings.Repeat("~", 1_000_000)}})
@@ -227,18 +228,19 @@ func TestBadClaims(t *testing.T) {
 	}
 }
 
-// TestLeaseLostAnswers loses the response to each operation. The next attempt must have the right outcome, and
-// the tick is finished once.
+// TestLeaseLostAnswers loses the response to each operation. The next attempt must have the right outcome,
+// and the tick is finished once.
 func TestLeaseLostAnswers(t *testing.T) {
 	for lost := range 30 {
 		st, _ := fileStore(t)
 		n := 0
-		flaky := storetest.WithHooks(st, storetest.Hooks{After: func(_ context.Context, op, key string) error {
-			if n++; n-1 == lost {
-				return storetest.DeadError(op, key)
-			}
-			return nil
-		}})
+		flaky := storetest.WithHooks(st,
+			storetest.Hooks{After: func(_ context.Context, op, key string) error {
+				if n++; n-1 == lost {
+					return storetest.DeadError(op, key)
+				}
+				return nil
+			}})
 		again := func(f func() error) {
 			t.Helper()
 			for range 3 {

@@ -291,8 +291,9 @@ func LastProvenDrill(drills []Drill) (Drill, bool) {
 	return Drill{}, false
 }
 
-// StandingDrillFailure returns the newest failure among the reports that Drills returned, unless a later drill has
-// succeeded with the same restore point or a newer one. An older point that works does not make up for it.
+// StandingDrillFailure returns the newest failure among the reports that Drills returned, unless a later
+// drill has succeeded with the same restore point or a newer one. An older point that works does not make up
+// for it.
 func StandingDrillFailure(drills []Drill) (Drill, bool) {
 	for i, d := range drills {
 		if !d.OK && !slices.ContainsFunc(drills[:i], d.isCuredBy) {

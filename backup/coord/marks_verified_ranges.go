@@ -99,8 +99,8 @@ func (v VerifiedRange) validate() error {
 	return nil
 }
 
-// VerifiedRanges returns the StrongestRanges checks of a timeline's change log. Documents that are damaged or that
-// no trusted verifier has signed do not count.
+// VerifiedRanges returns the StrongestRanges checks of a timeline's change log. Documents that are damaged or
+// that no trusted verifier has signed do not count.
 func (m Marks) VerifiedRanges(ctx context.Context, t object.Timeline) ([]VerifiedRange, error) {
 	all, err := m.verifiedRanges(ctx, t)
 	if err != nil {
@@ -321,8 +321,8 @@ func joinedRanges(sorted []VerifiedRange) []VerifiedRange {
 	return out
 }
 
-// StrongestRanges returns ranges in order that do not overlap. Each revision has its problem, if there is one, and
-// otherwise its strongest proof.
+// StrongestRanges returns ranges in order that do not overlap. Each revision has its problem, if there is
+// one, and otherwise its strongest proof.
 func StrongestRanges(all []VerifiedRange) []VerifiedRange {
 	var cuts []object.Revision
 	for _, v := range all {

@@ -31,7 +31,8 @@ var (
 	ErrNoRoster = errors.New("no master has run `steward setup` for this store and cluster")
 	// ErrForeignRoster is returned for a roster that is signed with another key than that of the join code.
 	ErrForeignRoster = errors.New("the roster in the store is not signed for this join code")
-	// ErrUnusableRoster is returned for a roster that no join code has signed, or that the store refuses to return.
+	// ErrUnusableRoster is returned for a roster that no join code has signed, or that the store refuses to
+	// return.
 	ErrUnusableRoster = errors.New("the roster in the store (" + rosterKey + ") is damaged or unreadable")
 )
 
@@ -116,17 +117,20 @@ func ReadRoster(ctx context.Context, d *object.Documents, key trust.Key) (*Roste
 	return verifyRoster(ctx, d, key, doc)
 }
 
-// CreateRoster stores the first roster. It returns [ErrForeignRoster] if another join code has signed one before.
+// CreateRoster stores the first roster. It returns [ErrForeignRoster] if another join code has signed one
+// before.
 func CreateRoster(ctx context.Context, d *object.Documents, code *trust.Signer, r *Roster) error {
 	return updateRoster(ctx, d, code, func(doc []byte) (*Roster, error) {
-		if _, err := verifyRoster(ctx, d, code.Key(), doc); errors.Is(err, ErrForeignRoster) || object.IsRefusal(err) {
+		if _, err := verifyRoster(ctx, d, code.Key(), doc); errors.Is(err, ErrForeignRoster) ||
+			object.IsRefusal(err) {
 			return nil, err
 		}
 		return r, nil
 	})
 }
 
-// ReplaceRoster stores a roster for a new join code, also in place of an object that the store refuses to return.
+// ReplaceRoster stores a roster for a new join code, also in place of an object that the store refuses to
+// return.
 func ReplaceRoster(ctx context.Context, d *object.Documents, code *trust.Signer, r *Roster) error {
 	if _, _, err := d.ReadVersion(ctx, rosterKey); !object.Unusable(err) {
 		return updateRoster(ctx, d, code, func([]byte) (*Roster, error) { return r, nil })
@@ -208,8 +212,9 @@ func supersedesRoster(ctx context.Context, d *object.Documents, doc, old []byte)
 	return object.ExceptRefusal(err) != nil || err == nil && len(next.Hosts) >= len(before.Hosts)
 }
 
-// RosterHosts returns the hosts of the roster that the policy's key has signed. This machine remembers the newest
-// one, so they are returned even with an error of the store, or if the store has an older or a foreign one.
+// RosterHosts returns the hosts of the roster that the policy's key has signed. This machine remembers the
+// newest one, so they are returned even with an error of the store, or if the store has an older or a foreign
+// one.
 func RosterHosts(ctx context.Context, d *object.Documents) ([]trust.Pin, error) {
 	if d.Trust == nil || d.Trust.RosterKey == (trust.Key{}) {
 		return nil, nil

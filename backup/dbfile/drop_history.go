@@ -15,8 +15,8 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// KeysSum summarizes the newest record of each key that exists at a revision: its value, revisions, version and
-// lease. A compaction at that revision leaves KeysSum unchanged.
+// KeysSum summarizes the newest record of each key that exists at a revision: its value, revisions, version
+// and lease. A compaction at that revision leaves KeysSum unchanged.
 type KeysSum struct {
 	Count int64  `json:"count"`
 	Bytes int64  `json:"bytes"`
@@ -67,8 +67,8 @@ func keptContentOf(ctx context.Context, f *File) (c keptContent, err error) {
 	return c, err
 }
 
-// DropHistory replaces the db file at path by a copy without history and free pages, once the copy is found to
-// have the same content. The directory of path must be private. The new name is not durable.
+// DropHistory replaces the db file at path by a copy without history and free pages, once the copy is found
+// to have the same content. The directory of path must be private. The new name is not durable.
 //
 // The copy is marked as compacted at its own revision. etcd compares the hashes of two members only if their
 // compactions are equal, so it raises no alarm beside a member that has kept the history.

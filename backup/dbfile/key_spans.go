@@ -128,7 +128,8 @@ func readRangePage(ctx context.Context, member grpc.ClientConnInterface, r *pb.R
 ) (next []byte, err error) {
 	answer := rangeAnswers.Get().(*revision.RawMessage)
 	defer rangeAnswers.Put(answer)
-	if err := member.Invoke(ctx, pb.KV_Range_FullMethodName, r, answer, grpc.ForceCodecV2(revision.RawCodec{}),
+	if err := member.Invoke(ctx, pb.KV_Range_FullMethodName, r, answer,
+		grpc.ForceCodecV2(revision.RawCodec{}),
 		grpc.MaxCallRecvMsgSize(math.MaxInt32)); err != nil {
 		return nil, err
 	}

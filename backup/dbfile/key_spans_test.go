@@ -16,7 +16,8 @@ import (
 	"etcd-steward/restore/datadir"
 )
 
-// TestKeySpans: the file and etcd have the same keys in each span, and together those that etcd's client reads.
+// TestKeySpans: the file and etcd have the same keys in each span, and together those that etcd's client
+// reads.
 func TestKeySpans(t *testing.T) {
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true, ExtraArgs: []string{"--max-request-bytes=8000000"}})
 	ctx, cli := t.Context(), etcd.Client(t)

@@ -12,8 +12,8 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// An OutlineUndecidedError is returned when an answer needs a part of the file that its outline does not have. It
-// says nothing about the file.
+// An OutlineUndecidedError is returned when an answer needs a part of the file that its outline does not
+// have. It says nothing about the file.
 type OutlineUndecidedError struct{ Part string }
 
 func (e *OutlineUndecidedError) Error() string { return "the outline of the database lacks " + e.Part }
@@ -78,8 +78,8 @@ const (
 	outlineMaxPageSize = 1 << 16
 	outlineHeadSize    = outlineMaxPageSize + outlineMinPageSize
 
-	// maxOutlinedPage is the length of the longest page that is outlined. bbolt leaves up to four values in a page,
-	// and etcd accepts 1.5 MiB for each by default.
+	// maxOutlinedPage is the length of the longest page that is outlined. bbolt leaves up to four values in a
+	// page, and etcd accepts 1.5 MiB for each by default.
 	maxOutlinedPage = 16 << 20
 )
 
@@ -101,7 +101,9 @@ type OutlineWriter struct {
 
 // NewOutlineWriter begins an outline on dst. Pages with records of the revisions in keep stay whole.
 func NewOutlineWriter(dst io.Writer, keep []revision.Revision) *OutlineWriter {
-	return &OutlineWriter{dst: bufio.NewWriterSize(dst, 256<<10), keep: keep, index: OutlineIndex{Seed: maphash.MakeSeed()}}
+	return &OutlineWriter{
+		dst: bufio.NewWriterSize(dst, 256<<10), keep: keep, index: OutlineIndex{Seed: maphash.MakeSeed()},
+	}
 }
 
 // Write accepts the file in pieces of any size. It fails only if the destination fails.
@@ -220,7 +222,8 @@ func (w *OutlineWriter) reducePage(page []byte) ([]byte, PageForm) {
 }
 
 func (w *OutlineWriter) addPage(b []byte, form PageForm) {
-	w.table = append(outlineOrder.AppendUint32(outlineOrder.AppendUint64(w.table, w.written), uint32(len(b))), byte(form))
+	w.table = append(outlineOrder.AppendUint32(outlineOrder.AppendUint64(w.table, w.written), uint32(len(b))),
+		byte(form))
 	w.writeOut(b)
 	if len(w.table) == outlineGroupPages*outlineEntrySize {
 		w.endGroup()

@@ -44,7 +44,9 @@ func (c *counter) Write(p []byte) (int, error) {
 
 // TestOverlappingPages: pages that all claim their followers cost neither quadratic space nor much memory.
 func TestOverlappingPages(t *testing.T) {
-	for _, overflow := range []uint32{7, maxOutlinedPage/usualPageSize - 1, maxOutlinedPage / usualPageSize, 1<<32 - 1} {
+	for _, overflow := range []uint32{
+		7, maxOutlinedPage/usualPageSize - 1, maxOutlinedPage / usualPageSize, 1<<32 - 1,
+	} {
 		data, out := overlapping(6000, overflow), &counter{}
 		w := NewOutlineWriter(out, nil)
 		for rest := data; len(rest) > 0; rest = rest[min(len(rest), 32<<10):] {
@@ -80,7 +82,8 @@ func TestOutlineInPieces(t *testing.T) {
 		}
 		page, form := index.Page(out.Bytes(), outlineGroupPages+1)
 		if !bytes.Equal(out.Bytes(), want) || index.Skipped != 1 || index.Size != int64(len(data)) ||
-			form != FormWhole || !bytes.Equal(page, data[(outlineGroupPages+1)*usualPageSize:][:2*usualPageSize]) {
+			form != FormWhole || !bytes.Equal(page,
+			data[(outlineGroupPages+1)*usualPageSize:][:2*usualPageSize]) {
 			t.Errorf("pieces of %d bytes give another outline", n)
 		}
 	}

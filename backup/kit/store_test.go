@@ -51,8 +51,8 @@ func put(t *testing.T, ks kit.Store, host, content string, at time.Time, to ...a
 	return k, stored
 }
 
-// TestStoredVersions: a kit is stored when its content or its recipients have changed, and the newest version is
-// found also if the clock went backwards.
+// TestStoredVersions: a kit is stored when its content or its recipients have changed, and the newest version
+// is found also if the clock went backwards.
 func TestStoredVersions(t *testing.T) {
 	m1, id, other := repotest.NewHost(t, "m1"), identity(t), identity(t)
 	ks, day := open(t, repotest.StoreOf(t), m1.Policy()), repotest.Day

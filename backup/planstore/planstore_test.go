@@ -21,7 +21,9 @@ import (
 // several is refused, and of a single one it is said that nothing keeps others out.
 func TestPlansWithoutConditions(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
-	tr := storetest.NewTransport(storetest.TransportOptions{IgnoreConditions: true, AccessKeyID: s3.Access, Secret: s3.Secret})
+	tr := storetest.NewTransport(storetest.TransportOptions{
+		IgnoreConditions: true, AccessKeyID: s3.Access, Secret: s3.Secret,
+	})
 	cfg := s3.StoreConfig()
 	cfg.S3.Transport = tr.Wrap
 	st, err := store.Open(t.Context(), cfg)

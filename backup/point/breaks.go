@@ -132,7 +132,8 @@ func importNotes(h *timeline.History, p Point, l *Located) []string {
 const typedWithin = time.Minute
 
 // datedFiles returns the imported files that have a date, oldest first.
-func datedFiles(ctx context.Context, inv *timeline.Inventory, h *timeline.History) ([]timeline.Import, error) {
+func datedFiles(ctx context.Context, inv *timeline.Inventory, h *timeline.History,
+) ([]timeline.Import, error) {
 	a, err := timeline.ReadArchive(ctx, inv.Repo, inv.Catalog)
 	if err != nil {
 		return nil, err

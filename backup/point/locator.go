@@ -300,7 +300,9 @@ func (l *locator) readManifests(ctx context.Context) error {
 			l.bad[e.ID] = b.Problem
 		default:
 			l.manifests[e.ID] = b.Manifest
-			l.snaps = append(l.snaps, changelog.Snapshot{Entry: e, Compact: b.Manifest.Database.CompactRevision})
+			l.snaps = append(l.snaps, changelog.Snapshot{
+				Entry: e, Compact: b.Manifest.Database.CompactRevision,
+			})
 		}
 	}
 	l.siftSegments()

@@ -65,7 +65,9 @@ func (l *locator) forOthers(snaps []changelog.Snapshot, m *object.Manifest) []ch
 
 // olderUnlocked returns the newest snapshot before m that is not locked, if m is.
 func (l *locator) olderUnlocked(ctx context.Context, m *object.Manifest) (found changelog.Snapshot, ok bool) {
-	older := slices.DeleteFunc(slices.Clone(l.snaps), func(s changelog.Snapshot) bool { return !precedes(s, m) })
+	older := slices.DeleteFunc(slices.Clone(l.snaps), func(s changelog.Snapshot) bool {
+		return !precedes(s, m)
+	})
 	for l.isLockedAmong(ctx, m, older) {
 		older = l.forOthers(older, m)
 		found = slices.MaxFunc(older, func(a, b changelog.Snapshot) int {

@@ -39,8 +39,8 @@ const (
 	AfterUndo                  // it follows a safety backup, and has the repair
 )
 
-// MarkingSafety returns the same repository, in which each new backup becomes a safety backup, or follows the one
-// that is named. The note is stored before the manifest, so no crash leaves an unmarked one. A note that
+// MarkingSafety returns the same repository, in which each new backup becomes a safety backup, or follows the
+// one that is named. The note is stored before the manifest, so no crash leaves an unmarked one. A note that
 // fails stops no backup, and is passed to warn.
 func MarkingSafety(r *repo.Repo, follows object.SnapshotID, warn func(error)) *repo.Repo {
 	return repo.Through(r, &markingStore{Store: r.Store(), docs: r.Documents(), follows: follows, warn: warn})

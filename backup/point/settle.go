@@ -52,7 +52,8 @@ func (l *Located) coverFrom(segs []object.Segment) ([]object.Segment, bool) {
 
 // coverBetween returns the segments that lead from a snapshot to a revision, and that the store received
 // first.
-func coverBetween(from changelog.Snapshot, segs []object.Segment, to object.Revision) ([]object.Segment, bool) {
+func coverBetween(from changelog.Snapshot, segs []object.Segment, to object.Revision,
+) ([]object.Segment, bool) {
 	first, _ := changelog.PreferOldest(segs)
 	p, err := changelog.Cover([]changelog.Snapshot{from}, first, from.Timeline, to)
 	return p.Segments, err == nil

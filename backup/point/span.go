@@ -44,7 +44,9 @@ type Span struct {
 
 // beforeRevision stands for a database as it was before a revision: only segments can lead on from it.
 func beforeRevision(t object.Timeline, rev object.Revision) changelog.Snapshot {
-	return changelog.Snapshot{Entry: repo.Entry{Timeline: t, Revision: rev - 1}, Compact: changelog.UnknownCompact}
+	return changelog.Snapshot{
+		Entry: repo.Entry{Timeline: t, Revision: rev - 1}, Compact: changelog.UnknownCompact,
+	}
 }
 
 // Settle compares overlapping segments in the span, as Located.Settle does, and returns its notes.

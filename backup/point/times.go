@@ -65,7 +65,8 @@ func (l *locator) nameMarks() []changelog.Mark {
 	}
 	for _, s := range l.snaps {
 		kind, at := changelog.MarkSampled, seenAt(l.manifests[s.ID])
-		if at.Sub(s.Time()) > changelog.TimePrecision { // its stream was long, or its clock ahead of the store's
+		if at.Sub(s.Time()) > changelog.TimePrecision {
+			// its stream was long, or its clock ahead of the store's
 			kind = changelog.MarkStreamed
 		}
 		add(kind, s.Timeline, s.Revision, at)
@@ -167,7 +168,9 @@ func (l *locator) readMarks(ctx context.Context, segs []object.Segment,
 		if err != nil {
 			return nil, nil, WantingSegment(ctx, err)
 		}
-		isLate := func(m changelog.Mark) bool { return m.Kind == changelog.MarkNoted && m.Revision < read[s.Timeline] }
+		isLate := func(m changelog.Mark) bool {
+			return m.Kind == changelog.MarkNoted && m.Revision < read[s.Timeline]
+		}
 		all = append(all, slices.DeleteFunc(marks, isLate)...)
 		read[s.Timeline] = max(read[s.Timeline], s.Last)
 	}

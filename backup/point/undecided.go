@@ -77,7 +77,9 @@ func CheckDecided(ctx context.Context, r *repo.Repo, p Point) error {
 	if err != nil || inv.Unattended || !inv.History.Established() {
 		return err
 	}
-	breaks := slices.DeleteFunc(inv.History.Open(), func(b timeline.Break) bool { return !b.After.BackedUp() })
+	breaks := slices.DeleteFunc(inv.History.Open(), func(b timeline.Break) bool {
+		return !b.After.BackedUp()
+	})
 	switch {
 	case len(breaks) > 0:
 		return checkBreaks(ctx, inv.Repo, breaks, p)

@@ -33,8 +33,8 @@ type Full struct {
 // without a proof it keeps all.
 //
 // Both files must have the same HashKV, and the new one every recorded hash that can be compared with it, or
-// the error is damage.ErrNotProven. dst must not exist; remove it after an error. The caller makes its name in the
-// directory durable.
+// the error is damage.ErrNotProven. dst must not exist; remove it after an error. The caller makes its name
+// in the directory durable.
 func Compact(ctx context.Context, path, dst string, at revision.Revision, res Result) (full Full, err error) {
 	defer func() {
 		if err != nil {

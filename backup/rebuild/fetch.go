@@ -25,8 +25,8 @@ func objectFetcher(r *repo.Repo, m *object.Manifest) envelope.Fetch {
 	}
 }
 
-// FetchSnapshot writes a backup's content, with etcd's trailer, to a file, and checks every block. With whole, it
-// also checks the hash of the stored object, and leaves the trailer to CheckTrailer.
+// FetchSnapshot writes a backup's content, with etcd's trailer, to a file, and checks every block. With
+// whole, it also checks the hash of the stored object, and leaves the trailer to CheckTrailer.
 func FetchSnapshot(ctx context.Context, r *repo.Repo, m *object.Manifest, f *os.File, ids []age.Identity,
 	progress func(int64), whole bool,
 ) error {
@@ -35,7 +35,8 @@ func FetchSnapshot(ctx context.Context, r *repo.Repo, m *object.Manifest, f *os.
 }
 
 // UnpackSnapshot is FetchSnapshot for a local copy of the stored object.
-func UnpackSnapshot(ctx context.Context, stored io.ReaderAt, m *object.Manifest, f *os.File, ids []age.Identity,
+func UnpackSnapshot(ctx context.Context, stored io.ReaderAt, m *object.Manifest, f *os.File,
+	ids []age.Identity,
 	progress func(int64),
 ) error {
 	return decodeTo(ctx, m, func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {

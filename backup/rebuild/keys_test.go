@@ -95,7 +95,9 @@ func TestGetRefuses(t *testing.T) {
 	h.random(newRand(t), 100)
 	f := open(t, h.file(t, 60, 30))
 	defer f.Close()
-	for target, want := range map[revision.Revision]error{29: query.ErrCompacted, 90: damage.ErrMissingRevisions} {
+	for target, want := range map[revision.Revision]error{
+		29: query.ErrCompacted, 90: damage.ErrMissingRevisions,
+	} {
 		n := 0
 		for _, err := range query.Get(t.Context(), query.Point{File: f, Revision: target}, query.Prefix("")) {
 			if n++; !errors.Is(err, want) {

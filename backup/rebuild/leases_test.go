@@ -30,7 +30,9 @@ func TestLeases(t *testing.T) {
 	for i := range 20 {
 		h.txn(put1(fmt.Sprint("more", i), 0))
 	}
-	lease := func(id, ttl int64) changelog.Lease { return changelog.Lease{ID: id, Granted: ttl, Remaining: 1} }
+	lease := func(id, ttl int64) changelog.Lease {
+		return changelog.Lease{ID: id, Granted: ttl, Remaining: 1}
+	}
 	have := []dbfile.Lease{{ID: 1, TTL: 100}, {ID: 2, TTL: 200}, {ID: 10, TTL: 1000}}
 	for name, tc := range map[string]struct {
 		marks   []mark

@@ -30,7 +30,8 @@ type ScratchDir struct {
 	owned  *plaintext.Owned
 }
 
-// NewScratchDir creates a working directory in dir if space bytes are free, and removes those of killed processes.
+// NewScratchDir creates a working directory in dir if space bytes are free, and removes those of killed
+// processes.
 func NewScratchDir(dir string, space int64) (_ *ScratchDir, err error) {
 	if err := rootdir.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the scratch directory: %w", err)

@@ -48,9 +48,9 @@ func newestProofs(all []changelog.Proof) []changelog.Proof {
 // marksMax bounds what Marks returns: ten a second for a day.
 const marksMax = 1 << 20
 
-// Marks reads the time marks of segments, for changelog.ResolveTime. The segments need not be contiguous, nor of one
-// timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first mark
-// stands twice has only changelog.MarkConfirmed ones.
+// Marks reads the time marks of segments, for changelog.ResolveTime. The segments need not be contiguous, nor
+// of one timeline. It reads each to its end, which alone shows that it is undamaged. A segment whose first
+// mark stands twice has only changelog.MarkConfirmed ones.
 func Marks(ctx context.Context, segs []Segment) (marks []changelog.Mark, err error) {
 	for _, s := range segs {
 		from := len(marks)

@@ -52,10 +52,12 @@ func TestIndexes(t *testing.T) {
 		_ = seg.Close() // only read
 		digests[s.Key] = d.Sum()
 	}
-	if problems := changelog.CheckIndexes(t.Context(), r.repo, indexes, segs, r.ids, digests); problems != nil {
+	if problems := changelog.CheckIndexes(t.Context(), r.repo, indexes, segs, r.ids,
+		digests); problems != nil {
 		t.Errorf("%+v", problems)
 	}
-	ctx, other := changelog.AllowIndexes(t.Context()), changelog.IndexQuestion{Wants: func([]byte) bool { return false }}
+	ctx, other := changelog.AllowIndexes(t.Context()),
+		changelog.IndexQuestion{Wants: func([]byte) bool { return false }}
 	for i, outline := range other.Search(ctx, r.repo, r.ids, segs).Outlines(ctx, segs) {
 		if outline == nil {
 			t.Fatalf("no index covers %s", segs[i].Key)

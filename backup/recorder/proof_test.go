@@ -60,7 +60,8 @@ func TestProofOfLargeDatabase(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			plan, err := changelog.Cover([]changelog.Snapshot{base}, c.Segments, base.Timeline, object.Revision(last))
+			plan, err := changelog.Cover([]changelog.Snapshot{base}, c.Segments, base.Timeline,
+				object.Revision(last))
 			if err != nil {
 				t.Fatal(err)
 			}

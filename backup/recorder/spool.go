@@ -349,8 +349,8 @@ func SpoolFileName(key string, sum [sha256.Size]byte) string {
 	return strings.ReplaceAll(key, "/", spoolSlash) + spoolSeparator + hex.EncodeToString(sum[:])
 }
 
-// ParseSpoolFileName is the inverse of [SpoolFileName]. It rejects a name with a further ending, such as that of a
-// damaged file.
+// ParseSpoolFileName is the inverse of [SpoolFileName]. It rejects a name with a further ending, such as that
+// of a damaged file.
 func ParseSpoolFileName(name string) (object.Segment, [sha256.Size]byte, error) {
 	key, digits, _ := strings.Cut(name, spoolSeparator)
 	seg, err := object.ParseSegmentKey(strings.ReplaceAll(key, spoolSlash, "/"))
@@ -364,8 +364,8 @@ func ParseSpoolFileName(name string) (object.Segment, [sha256.Size]byte, error) 
 	return seg, [sha256.Size]byte(sum), nil
 }
 
-// SpooledThrough returns the last spooled revision of each timeline. It returns none if the directory is missing, or
-// belongs to another user.
+// SpooledThrough returns the last spooled revision of each timeline. It returns none if the directory is
+// missing, or belongs to another user.
 func SpooledThrough(dir string) map[object.Timeline]object.Revision {
 	last := map[object.Timeline]object.Revision{}
 	names, _ := rootdir.Names(dir)

@@ -58,7 +58,9 @@ func recordDuringOutage(t *testing.T, dir string) (object.Timeline, object.Revis
 
 	var down atomic.Bool
 	files, _ := repotest.FileStore(t)
-	flaky := storetest.WithHooks(files, storetest.Hooks{Before: func(_ context.Context, op, key string) error {
+	flaky := storetest.WithHooks(files, storetest.Hooks{Before: func(_ context.Context, op,
+		key string,
+	) error {
 		if down.Load() {
 			return storetest.DeadError(op, key)
 		}

@@ -22,22 +22,22 @@ import (
 // WatchOptions say how to watch.
 type WatchOptions struct {
 	From object.Revision
-	// Whole asks for messages that are not fragmented, up to this many bytes; a longer one is ErrMessageTooLarge. 0
-	// asks for fragments of the server's --max-request-bytes or one event, up to Fragment bytes. Prefer Whole
-	// where it suffices: the time that etcd needs to fragment a message grows with the square of the number
-	// of events, up to a minute for a prefix of 150,000 keys.
+	// Whole asks for messages that are not fragmented, up to this many bytes; a longer one is
+	// ErrMessageTooLarge. 0 asks for fragments of the server's --max-request-bytes or one event, up to
+	// Fragment bytes. Prefer Whole where it suffices: the time that etcd needs to fragment a message grows
+	// with the square of the number of events, up to a minute for a prefix of 150,000 keys.
 	Whole int
 	// Fragment is the longest fragment that is read; 0 means MaxWatchFragment.
 	Fragment int
 }
 
-// ErrMessageTooLarge is returned for a message longer than WatchOptions.Whole, which a watch for fragments would deliver
-// in parts, and for a fragment longer than WatchOptions.Fragment.
+// ErrMessageTooLarge is returned for a message longer than WatchOptions.Whole, which a watch for fragments
+// would deliver in parts, and for a fragment longer than WatchOptions.Fragment.
 var ErrMessageTooLarge = errors.New("message is too large")
 
-// MaxWatchFragment is the longest fragment that is read. It suffices for any event that a segment can hold, and
-// for the fragments of a server with --max-request-bytes of 100 MiB, to which etcd adds 512 KiB. It bounds
-// memory: gRPC and the caller each hold the message once.
+// MaxWatchFragment is the longest fragment that is read. It suffices for any event that a segment can hold,
+// and for the fragments of a server with --max-request-bytes of 100 MiB, to which etcd adds 512 KiB. It
+// bounds memory: gRPC and the caller each hold the message once.
 const MaxWatchFragment = 128 << 20
 
 // watchMethod is etcd's watch service (etcd api/etcdserverpb/rpc.proto).
@@ -63,8 +63,9 @@ type WatchStream struct {
 	resp      WatchResponse
 }
 
-// OpenWatch begins a watch on every key on the member that conn leads to. The stream ends with an error when the
-// member loses its leader, so that an isolated member does not look like an idle cluster. Close it after use.
+// OpenWatch begins a watch on every key on the member that conn leads to. The stream ends with an error when
+// the member loses its leader, so that an isolated member does not look like an idle cluster. Close it after
+// use.
 func OpenWatch(ctx context.Context, conn *grpc.ClientConn, o WatchOptions) (*WatchStream, error) {
 	s, err := newWatchStream(ctx, conn, o)
 	if err != nil {
@@ -87,7 +88,8 @@ func newWatchStream(ctx context.Context, conn *grpc.ClientConn, o WatchOptions) 
 		StreamName: "Watch", ServerStreams: true,
 		ClientStreams: true,
 	}, watchMethod,
-		grpc.ForceCodecV2(revision.RawCodec{}), grpc.MaxCallRecvMsgSize(cmp.Or(o.Whole, o.Fragment, MaxWatchFragment)),
+		grpc.ForceCodecV2(revision.RawCodec{}),
+		grpc.MaxCallRecvMsgSize(cmp.Or(o.Whole, o.Fragment, MaxWatchFragment)),
 		grpc.MaxCallSendMsgSize(math.MaxInt32))
 	if err != nil {
 		cancel()

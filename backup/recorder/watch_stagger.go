@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// StaggerPartSize is how many revisions etcd sends to a watch that is behind, in each pass over its history
-	// (server/v3 storage/mvcc/watcher_group.go, watchBatchMaxRevs).
+	// StaggerPartSize is how many revisions etcd sends to a watch that is behind, in each pass over its
+	// history (server/v3 storage/mvcc/watcher_group.go, watchBatchMaxRevs).
 	StaggerPartSize = 1000
-	// MaxStaggerParts is how many full parts StaggerWatches fetches at most. etcd serves 512 watches in a pass, those of
-	// other clients included.
+	// MaxStaggerParts is how many full parts StaggerWatches fetches at most. etcd serves 512 watches in a
+	// pass, those of other clients included.
 	MaxStaggerParts = 256
 )
 
@@ -69,13 +69,15 @@ type staggerPart struct {
 // extent is the place of a message in the spool.
 type extent struct{ offset, length int64 }
 
-// StaggerWatches fetches the revisions From to To with one watch for each StaggerPartSize of them, all on one stream.
+// StaggerWatches fetches the revisions From to To with one watch for each StaggerPartSize of them, all on one
+// stream.
 //
-// In each pass, etcd blocks writes, reads every revision that any watch lacks, and hands each watch StaggerPartSize
-// of them. So one watch needs a pass per part, while staggered watches are served together. StaggerWatches only
-// spools what arrives, because each watch causes further passes until it is cancelled.
+// In each pass, etcd blocks writes, reads every revision that any watch lacks, and hands each watch
+// StaggerPartSize of them. So one watch needs a pass per part, while staggered watches are served together.
+// StaggerWatches only spools what arrives, because each watch causes further passes until it is cancelled.
 //
-// If the fetch fails, the StaggeredRange has the revisions up to the first incomplete part, and then the error.
+// If the fetch fails, the StaggeredRange has the revisions up to the first incomplete part, and then the
+// error.
 func StaggerWatches(ctx context.Context, conn *grpc.ClientConn, o StaggerOptions) *StaggeredRange {
 	b := newStaggeredRange(o)
 	if b.err == nil {

@@ -68,7 +68,8 @@ func compactedAt(part, rev int64) *etcdserverpb.WatchResponse {
 	return &etcdserverpb.WatchResponse{WatchId: firstID + part, Canceled: true, CompactRevision: rev}
 }
 
-// mustYield checks that the StaggeredRange has each revision of a range once, in order. It returns the final error.
+// mustYield checks that the StaggeredRange has each revision of a range once, in order. It returns the final
+// error.
 func (f feed) mustYield(from, to object.Revision) error {
 	f.t.Helper()
 	for next := from; ; {

@@ -118,8 +118,8 @@ func (r records) mustBe(t *testing.T, want records, what string) {
 	}
 }
 
-// TestWatchRecords: the events of live and late watches give the records that each version of etcd stores, byte
-// for byte.
+// TestWatchRecords: the events of live and late watches give the records that each version of etcd stores,
+// byte for byte.
 func TestWatchRecords(t *testing.T) {
 	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
@@ -264,7 +264,8 @@ func TestWatchEnds(t *testing.T) {
 	}
 	read(t, cli, 10, 21)
 
-	if s, err = OpenWatch(t.Context(), cli.ActiveConnection(), WatchOptions{From: 22, Whole: 1 << 20}); err != nil {
+	if s, err = OpenWatch(t.Context(), cli.ActiveConnection(),
+		WatchOptions{From: 22, Whole: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := s.Next(); err != nil || !r.Created {

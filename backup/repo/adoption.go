@@ -17,7 +17,8 @@ import (
 	"etcd-steward/internal/wait"
 )
 
-// AdoptionPrefix has all adoptions. Every role can read below signers/, and the one that reads data can write there.
+// AdoptionPrefix has all adoptions. Every role can read below signers/, and the one that reads data can write
+// there.
 const AdoptionPrefix = "signers/adopted/"
 
 const (
@@ -30,8 +31,8 @@ const (
 	adoptionDocsMax = 100
 )
 
-// A AdoptionPart is a directory of adoptions. Snapshots outlive segments by months, and must not cost the reading of
-// their much longer lists.
+// A AdoptionPart is a directory of adoptions. Snapshots outlive segments by months, and must not cost the
+// reading of their much longer lists.
 type AdoptionPart string
 
 // The parts.
@@ -67,7 +68,9 @@ func ManifestSum(m *object.Manifest) (object.SHA256, error) {
 }
 
 // Sign adopts objects with this machine's key.
-func (p AdoptionPart) Sign(ctx context.Context, docs *object.Documents, all []AdoptedObject, signingBegan time.Time) error {
+func (p AdoptionPart) Sign(ctx context.Context, docs *object.Documents, all []AdoptedObject,
+	signingBegan time.Time,
+) error {
 	stored, err := object.ListNamed(ctx, docs, string(p), p.parseKey)
 	if err != nil {
 		return err

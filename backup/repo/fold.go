@@ -65,7 +65,8 @@ func GroupSegments(segs []object.Segment, size int) iter.Seq[[]object.Segment] {
 func FoldSequences(listed []object.Segment, foldable func(object.Segment) bool) (out []object.Segment) {
 	for len(listed) > 0 {
 		n := 1
-		for n < len(listed) && followsInFold(listed[n-1], listed[n]) && foldable(listed[0]) && foldable(listed[n]) {
+		for n < len(listed) && followsInFold(listed[n-1], listed[n]) && foldable(listed[0]) &&
+			foldable(listed[n]) {
 			n++
 		}
 		if n < MinFoldMembers+2 {
@@ -137,10 +138,11 @@ func AppendFoldMember(s object.Segment, members []object.Segment, listed object.
 	return append(members, listed)
 }
 
-// AppendRemainingMember is AppendFoldMember for a listing in which members may be missing. Nothing proves its choice,
-// so the segment does not get the fold's verdict. Its revisions and its ID are within those of the fold.
-// One in four million other names there is accepted too, but never in place of a member.
-func AppendRemainingMember(s object.Segment, members []object.Segment, listed object.Segment) []object.Segment {
+// AppendRemainingMember is AppendFoldMember for a listing in which members may be missing. Nothing proves its
+// choice, so the segment does not get the fold's verdict. Its revisions and its ID are within those of the
+// fold. One in four million other names there is accepted too, but never in place of a member.
+func AppendRemainingMember(s object.Segment, members []object.Segment, listed object.Segment,
+) []object.Segment {
 	if listed.First < s.First || listed.Last > s.Last || listed.ID < s.Fold.FirstID || listed.ID > s.ID ||
 		!slices.Contains(s.Fold.Prints, fingerprint(listed)) {
 		return members
@@ -148,7 +150,8 @@ func AppendRemainingMember(s object.Segment, members []object.Segment, listed ob
 	return append(members, listed)
 }
 
-// FoldMembersIn returns the members of the fold s among unfolded segments. No other segment may overlap the fold.
+// FoldMembersIn returns the members of the fold s among unfolded segments. No other segment may overlap the
+// fold.
 func FoldMembersIn(s object.Segment, unfolded []object.Segment) []object.Segment {
 	return slices.DeleteFunc(slices.Clone(unfolded),
 		func(m object.Segment) bool { return m.Timeline != s.Timeline || !s.Holds(m.First) })

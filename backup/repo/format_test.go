@@ -122,7 +122,8 @@ func putOthers(t *testing.T, st store.Store) {
 	id := strings.Repeat("7", 26)
 	name := "/snapshots/2099-01/0000000000000002-" + id + ".json"
 	keys := []string{
-		object.Timeline{Cluster: object.ArchiveClusterFor(2), Cut: 1}.String() + name, // an imported directory
+		// an imported directory
+		object.Timeline{Cluster: object.ArchiveClusterFor(2), Cut: 1}.String() + name,
 		"0000000000000def-1" + name, // an imported file
 		"f04c000000000001-1" + name, // a fork
 		"coordination/snapshots/" + id + "-keep.json",

@@ -227,7 +227,11 @@ func TestOpenRefuses(t *testing.T) {
 		t.Errorf("invalid name: %v", err)
 	}
 	if _, err := Open(t.Context(), storetest.WithHooks(st,
-		storetest.Hooks{Before: func(_ context.Context, op, key string) error { return storetest.DeadError(op, key) }}),
+		storetest.Hooks{Before: func(_ context.Context, op,
+			key string,
+		) error {
+			return storetest.DeadError(op, key)
+		}}),
 		"main"); !errors.Is(err, store.Unreachable) || fail.ExitCode(err) != fail.Failed {
 		t.Errorf("unreachable store: %v, want a failure, not a refusal", err)
 	}

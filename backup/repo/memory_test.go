@@ -78,7 +78,8 @@ var events = []struct {
 	}},
 }
 
-// TestMemoryLossProperty checks that a loss is reported exactly from the event that caused it until an acceptance.
+// TestMemoryLossProperty checks that a loss is reported exactly from the event that caused it until an
+// acceptance.
 func TestMemoryLossProperty(t *testing.T) {
 	random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	for range 2000 {
@@ -92,7 +93,8 @@ func TestMemoryLossProperty(t *testing.T) {
 			if reported := len(m.Lost) > 0; reported != w.lost {
 				t.Fatalf("loss reported: %t, after %v", reported, life)
 			}
-			if back := m.Next(MemoryState{Store: w.Store}).Next(w.MemoryState); !slices.Equal(back.Lost, m.Lost) {
+			if back := m.Next(MemoryState{Store: w.Store}).Next(w.MemoryState); !slices.Equal(back.Lost,
+				m.Lost) {
 				t.Fatalf("a remounted disk changes the losses from %v to %v, after %v", m.Lost, back.Lost, life)
 			}
 		}

@@ -30,7 +30,8 @@ type SegmentCache struct {
 	limit    int64
 }
 
-// An CachedSegmentID names the stored bytes of a segment. A copy of a repository may have other bytes under the same key.
+// An CachedSegmentID names the stored bytes of a segment. A copy of a repository may have other bytes under
+// the same key.
 type CachedSegmentID struct {
 	Store, Key string
 	Size       int64
@@ -38,7 +39,8 @@ type CachedSegmentID struct {
 
 type segmentCacheKey struct{}
 
-// WithSegmentCache returns a context whose readers of segments share a new cache in dir. The caller closes the cache.
+// WithSegmentCache returns a context whose readers of segments share a new cache in dir. The caller closes
+// the cache.
 func WithSegmentCache(ctx context.Context, dir string) (context.Context, *SegmentCache) {
 	c := &SegmentCache{offsets: map[CachedSegmentID]int64{}, listings: map[string]int64{}}
 	if free, err := disk.FreeSpace(dir); err == nil {
@@ -67,8 +69,10 @@ func (c *SegmentCache) Close() {
 	}
 }
 
-// OpenCachedSegment returns the bytes of a segment from the cache of ctx, if it has one. Otherwise it calls download.
-func OpenCachedSegment(ctx context.Context, id CachedSegmentID, download func() (io.ReadCloser, error)) (io.ReadCloser, error) {
+// OpenCachedSegment returns the bytes of a segment from the cache of ctx, if it has one. Otherwise it calls
+// download.
+func OpenCachedSegment(ctx context.Context, id CachedSegmentID, download func() (io.ReadCloser, error),
+) (io.ReadCloser, error) {
 	c, found := ctx.Value(segmentCacheKey{}).(*SegmentCache)
 	if !found {
 		return download()

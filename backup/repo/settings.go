@@ -16,8 +16,8 @@ const (
 	settingsKind   = "settings"
 	settingsFormat = 1
 
-	// SettingsLifetime is three times the interval at which a daemon repeats its document. An older one is of a host
-	// that was removed, or that has returned to an earlier release.
+	// SettingsLifetime is three times the interval at which a daemon repeats its document. An older one is of
+	// a host that was removed, or that has returned to an earlier release.
 	SettingsLifetime = 3 * time.Hour
 )
 
@@ -48,9 +48,10 @@ func ReadSettings(ctx context.Context, r *Repo) ([]MasterSettings, error) {
 	return ReadPublished[MasterSettings](ctx, r, settingsPrefix, settingsKind, settingsFormat)
 }
 
-// SettingsOfRoster returns the documents that the hosts of a roster have signed, in its order. It passes over hosts
-// that have stopped before the others.
-func SettingsOfRoster(ctx context.Context, r *Repo, roster []trust.Pin) (ordered []MasterSettings, err error) {
+// SettingsOfRoster returns the documents that the hosts of a roster have signed, in its order. It passes over
+// hosts that have stopped before the others.
+func SettingsOfRoster(ctx context.Context, r *Repo, roster []trust.Pin,
+) (ordered []MasterSettings, err error) {
 	ring := &trust.Ring{}
 	for _, pin := range roster {
 		ring.Add(pin, trust.Host)

@@ -87,8 +87,8 @@ func encodeRun(r SegmentRun) (entries []summaryEntry) {
 	return entries
 }
 
-// ReadSummary returns the stored summary. It is zero if that is missing, unreadable, not believed, invalid or old:
-// nothing needs a summary, and the listing that follows reports a store that fails.
+// ReadSummary returns the stored summary. It is zero if that is missing, unreadable, not believed, invalid or
+// old: nothing needs a summary, and the listing that follows reports a store that fails.
 func ReadSummary(ctx context.Context, docs *object.Documents) Summary {
 	if store.ReadsOldest(docs.Store) { // it describes the current versions
 		return Summary{}
@@ -102,7 +102,8 @@ func ReadSummary(ctx context.Context, docs *object.Documents) Summary {
 		return Summary{}
 	}
 	if docs.Trust != nil {
-		if v, _ := docs.Judge(ctx, trust.Host|trust.Verifier, SummaryKey, doc, time.Now()); !docs.Trust.Believes(v) {
+		if v, _ := docs.Judge(ctx, trust.Host|trust.Verifier, SummaryKey, doc,
+			time.Now()); !docs.Trust.Believes(v) {
 			return Summary{}
 		}
 	}
@@ -168,8 +169,8 @@ func (r SegmentRun) last() object.Segment { return r[len(r)-1] }
 // SegmentRuns are in the order of their keys. No method changes them.
 type SegmentRuns []SegmentRun
 
-// SegmentRunsOf returns the runs among the sorted segments of a catalog, and folds what it can. The keys in others
-// were listed too, and lie in no run.
+// SegmentRunsOf returns the runs among the sorted segments of a catalog, and folds what it can. The keys in
+// others were listed too, and lie in no run.
 func SegmentRunsOf(sorted []object.Segment, others []string, foldable func(object.Segment) bool) SegmentRuns {
 	overlapped := OverlappedAmong(sorted)
 	byKey := slices.SortedFunc(slices.Values(sorted),

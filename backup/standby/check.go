@@ -81,7 +81,9 @@ func stampAt(path string) stamp {
 
 // beginCheck returns the record of a check that begins now.
 func (u *update) beginCheck(h *held) (*check, error) {
-	c := &check{Began: platform.CurrentMoment(), Revision: h.Head.Revision, Sum: h.HeadSum, File: stampAt(u.path)}
+	c := &check{
+		Began: platform.CurrentMoment(), Revision: h.Head.Revision, Sum: h.HeadSum, File: stampAt(u.path),
+	}
 	if h.Checked != nil && ageOf(h.Checked.FromDisk) < diskEvery {
 		c.FromDisk = h.Checked.FromDisk
 		return c, nil

@@ -17,7 +17,8 @@ const (
 	AzureBlock SettingsBlock = "azure"
 )
 
-// A Abilities has the abilities of a store. The zero value promises nothing, and describes a caller's own store.
+// A Abilities has the abilities of a store. The zero value promises nothing, and describes a caller's own
+// store.
 type Abilities struct {
 	// Settings is the block that applies to the store.
 	Settings SettingsBlock
@@ -55,8 +56,8 @@ func AbilitiesOfURL(url string) Abilities {
 	return abilitiesByScheme[strings.ToLower(scheme)]
 }
 
-// AbilitiesOf returns the abilities of the store inside all wrappers. Store must be Store, whose package imports
-// this one. The store's URL is not consulted, since a caller's own store can have any.
+// AbilitiesOf returns the abilities of the store inside all wrappers. Store must be Store, whose package
+// imports this one. The store's URL is not consulted, since a caller's own store can have any.
 func AbilitiesOf[Store fmt.Stringer](st Store) Abilities {
 	switch s := fmt.Stringer(st).(type) {
 	case interface{ Unwrap() Store }:

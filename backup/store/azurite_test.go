@@ -32,10 +32,14 @@ func TestAzurite(t *testing.T) {
 	})
 	t.Run("token", func(t *testing.T) {
 		storetest.Run(t, func(t *testing.T) store.Store {
-			tr := storetest.NewTransport(storetest.TransportOptions{Seed: lab.Seed(t) | 1, Chance: map[storetest.Fault]float64{
-				storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03, storetest.Reset: 0.03,
-				storetest.Error503: 0.03, storetest.CutBody: 0.05,
-			}})
+			tr := storetest.NewTransport(storetest.TransportOptions{
+				Seed: lab.Seed(t) | 1,
+				Chance: map[storetest.Fault]float64{
+					storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03,
+					storetest.Reset:    0.03,
+					storetest.Error503: 0.03, storetest.CutBody: 0.05,
+				},
+			})
 			cfg := onAzurite(t, server, server.Token(t, "rwdl", time.Now().Add(time.Hour)))
 			cfg.S3.Transport, cfg.S3.BackoffMax = tr.Wrap, 5*time.Millisecond
 			return open(t, cfg)

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// RateLimits bound the traffic of one opened store, in bytes per second over all its requests; 0 is unlimited.
+// RateLimits bound the traffic of one opened store, in bytes per second over all its requests; 0 is
+// unlimited.
 type RateLimits struct{ Upload, Download int64 }
 
 // paceChunkMax is the most that passes at once. It is small so that a short request, such as the renewal of a

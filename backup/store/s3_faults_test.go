@@ -30,7 +30,9 @@ func src(data []byte) store.Source {
 // faulty opens a store with a transport that injects planned faults.
 func faulty(t *testing.T, s3 *lab.S3, change ...func(*store.Config)) (store.Store, *storetest.Transport) {
 	t.Helper()
-	tr := storetest.NewTransport(storetest.TransportOptions{Seed: 1, AccessKeyID: s3.Access, Secret: s3.Secret})
+	tr := storetest.NewTransport(storetest.TransportOptions{
+		Seed: 1, AccessKeyID: s3.Access, Secret: s3.Secret,
+	})
 	cfg := below(t, s3, s3.StoreConfig())
 	cfg.S3.Transport = tr.Wrap
 	cfg.S3.BackoffMax = time.Millisecond
@@ -205,7 +207,9 @@ func TestGivesUp(t *testing.T) {
 		{storetest.ClockSkew, store.ClockSkew, "RequestTimeTooSkewed"},
 	} {
 		t.Run(strings.ReplaceAll(string(c.fault), " ", "-"), func(t *testing.T) {
-			tr := storetest.NewTransport(storetest.TransportOptions{Seed: 1, Chance: map[storetest.Fault]float64{c.fault: 1}})
+			tr := storetest.NewTransport(storetest.TransportOptions{
+				Seed: 1, Chance: map[storetest.Fault]float64{c.fault: 1},
+			})
 			cfg := below(t, s3, s3.StoreConfig())
 			cfg.S3.Transport, cfg.S3.BackoffMax, cfg.S3.Attempts = tr.Wrap, time.Millisecond, 4
 			s := open(t, cfg)
@@ -298,7 +302,9 @@ func TestCutReads(t *testing.T) {
 		t.Errorf("Close: %v", err)
 	}
 
-	always := storetest.NewTransport(storetest.TransportOptions{Seed: 7, Chance: map[storetest.Fault]float64{storetest.CutBody: 1}})
+	always := storetest.NewTransport(storetest.TransportOptions{
+		Seed: 7, Chance: map[storetest.Fault]float64{storetest.CutBody: 1},
+	})
 	cfg := below(t, s3, s3.StoreConfig())
 	cfg.S3.Transport, cfg.S3.BackoffMax, cfg.S3.Attempts = func(next http.RoundTripper) http.RoundTripper {
 		return always.Wrap(cutAtStart{next})

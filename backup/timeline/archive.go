@@ -222,8 +222,9 @@ func (a *Archive) markSharedDates() {
 // manifestReaders is how many manifests OrderFiles reads at once.
 const manifestReaders = 16
 
-// OrderFiles is object.OrderFiles for imported files. A file does not name its cluster, so those that are linked
-// by the peer URLs of their members count as one. It reads their manifests only if the order is in doubt.
+// OrderFiles is object.OrderFiles for imported files. A file does not name its cluster, so those that are
+// linked by the peer URLs of their members count as one. It reads their manifests only if the order is in
+// doubt.
 func OrderFiles[File interface{ Import() Import }](ctx context.Context, r *repo.Repo, files []File) error {
 	byRevision := func(a, b File) int { return cmp.Compare(a.Import().Revision, b.Import().Revision) }
 	isGuess := func(f File) bool { return f.Import().IsGuess }

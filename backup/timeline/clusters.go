@@ -116,7 +116,8 @@ func (h *History) Clusters() Clusters {
 	for _, r := range h.unusedRestores() {
 		id := r.Cluster.String()
 		add(StoredCluster{ID: id})
-		all[slices.IndexFunc(all, func(s StoredCluster) bool { return s.ID == id })].RestoredTo = int64(r.Revision)
+		all[slices.IndexFunc(all,
+			func(s StoredCluster) bool { return s.ID == id })].RestoredTo = int64(r.Revision)
 	}
 	return all
 }

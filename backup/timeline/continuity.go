@@ -124,14 +124,15 @@ type FactKind int
 // The kinds of facts. Checksums of single records are short, so that a reader of the store cannot confirm a
 // guessed value with them.
 const (
-	FactSampled FactKind = iota + 1 // 8 bits of the checksum of its first record: too few to confirm a history
-	FactRecord                      // 16 bits of that checksum
-	FactEvents                      // 64 bits of the SHA-256 of all its records
-	FactSpan                        // the sum of the FactRecord facts of the revisions up to it
-	FactKeys                        // the number of keys that exist
-	FactHash                        // etcd's HashKV
-	// FactEmpty says that history is compacted at exactly this revision, which has no record. That is the state
-	// of every cluster after a restore with a revision bump.
+	// 8 bits of the checksum of its first record: too few to confirm a history
+	FactSampled FactKind = iota + 1
+	FactRecord           // 16 bits of that checksum
+	FactEvents           // 64 bits of the SHA-256 of all its records
+	FactSpan             // the sum of the FactRecord facts of the revisions up to it
+	FactKeys             // the number of keys that exist
+	FactHash             // etcd's HashKV
+	// FactEmpty says that history is compacted at exactly this revision, which has no record. That is the
+	// state of every cluster after a restore with a revision bump.
 	FactEmpty
 )
 
@@ -227,8 +228,8 @@ const (
 	uncounted = 1<<24 - 1
 )
 
-// NewSegmentID returns the ID for a segment with a FactSpan and a last FactRecord. A negative number of keys is
-// unknown. Two segments have one ID only if they end alike in the same millisecond.
+// NewSegmentID returns the ID for a segment with a FactSpan and a last FactRecord. A negative number of keys
+// is unknown. Two segments have one ID only if they end alike in the same millisecond.
 func NewSegmentID(now time.Time, span, last Fact, keys int64) object.SnapshotID {
 	id := ulid.MustNew(ulid.Timestamp(now), nil)
 	count := min(uint64(keys), uncounted)

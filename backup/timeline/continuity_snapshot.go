@@ -27,7 +27,8 @@ type SnapshotReading struct {
 	End Fact
 }
 
-// ReadSnapshot asks a snapshot for the facts of a past. An outline must have kept the revisions of FactEvents facts.
+// ReadSnapshot asks a snapshot for the facts of a past. An outline must have kept the revisions of FactEvents
+// facts.
 func ReadSnapshot(ctx context.Context, f dbfile.History, past Past) (SnapshotReading, error) {
 	rev, compact, err := f.Revisions()
 	if err != nil {

@@ -104,8 +104,8 @@ func (m model) logged() (record, events Fact) {
 	return RecordFact(last[0]), EventsFact(m.rev, sha256.Sum256(all))
 }
 
-// TestContinuityRule is the rule as a property. One history is never Different, and a rolled back one is never Same.
-// Each kind of fact decides alone until its revision is compacted.
+// TestContinuityRule is the rule as a property. One history is never Different, and a rolled back one is
+// never Same. Each kind of fact decides alone until its revision is compacted.
 func TestContinuityRule(t *testing.T) {
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -121,7 +121,8 @@ func TestContinuityRule(t *testing.T) {
 			return earlier
 		})
 		all := slices.Concat(r.Oldest, []Fact{
-			span, record, events, HashFact(saved.rev, 0, info.HashKV), FactKeys.Of(saved.rev, uint64(info.Keys)),
+			span, record, events, HashFact(saved.rev, 0, info.HashKV),
+			FactKeys.Of(saved.rev, uint64(info.Keys)),
 		})
 		continued, rolledBack := saved.grown(rng, rng.IntN(9)), image.grown(rng, 4+rng.IntN(9))
 		for truth, later := range map[Answer]model{Same: continued, Different: rolledBack} {

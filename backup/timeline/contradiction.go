@@ -11,8 +11,8 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// An ContradictionError is evidence of two histories. They may have parted before Revision. It names no key, because the
-// results of verifications are stored without encryption.
+// An ContradictionError is evidence of two histories. They may have parted before Revision. It names no key,
+// because the results of verifications are stored without encryption.
 type ContradictionError struct {
 	Revision revision.Revision
 	problem  string
@@ -53,8 +53,8 @@ func (o *Overlap) Add(r revision.Record) {
 	}
 }
 
-// Compare returns an [*ContradictionError] unless the file has the same records, apart from those that a compaction may
-// have removed.
+// Compare returns an [*ContradictionError] unless the file has the same records, apart from those that a
+// compaction may have removed.
 func (o *Overlap) Compare(ctx context.Context, f *dbfile.File) error {
 	_, compact, err := f.Revisions()
 	if err != nil || len(o.events) == 0 {
@@ -94,7 +94,8 @@ func (o *Overlap) Compare(ctx context.Context, f *dbfile.File) error {
 	return nil
 }
 
-// successionKeysMax is how many keys a Succession follows, in about 15 MB. Those that change most often come first.
+// successionKeysMax is how many keys a Succession follows, in about 15 MB. Those that change most often come
+// first.
 const successionKeysMax = 200_000
 
 // hashSeed hashes keys and values. With ten million keys, a collision occurs once in ten million checks.
@@ -125,7 +126,9 @@ func keyStepOf(r revision.Record, kv revision.KeyValue) keyStep {
 	if r.Tombstone {
 		return keyStep{r.Revision, keyPresent, keyAbsent}
 	}
-	return keyStep{r.Revision, keyLifeOf(kv.CreateRevision, kv.Version-1), keyLifeOf(kv.CreateRevision, kv.Version)}
+	return keyStep{
+		r.Revision, keyLifeOf(kv.CreateRevision, kv.Version-1), keyLifeOf(kv.CreateRevision, kv.Version),
+	}
 }
 
 // A Succession checks that each event follows from the state before it: etcd creates only keys that are
@@ -169,8 +172,8 @@ func (s *Succession) compareStep(have keyLife, next keyStep) {
 const AllRecords = -1
 
 // Finish compares the first event of each key with the file, which may also hold the events. It returns the
-// earliest [*ContradictionError] of all events. A limit is for callers that do not check older pages: it then reads at
-// most that many earlier records, and stops at a damaged one.
+// earliest [*ContradictionError] of all events. A limit is for callers that do not check older pages: it then
+// reads at most that many earlier records, and stops at a damaged one.
 func (s *Succession) Finish(ctx context.Context, f *dbfile.File, limit int) error {
 	if len(s.steps) == 0 {
 		return nil

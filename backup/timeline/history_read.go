@@ -56,8 +56,8 @@ type line struct {
 	heldUntil time.Time
 }
 
-// ReadHistory reads at most two manifests, the mark and the notes of each timeline, unless some do not count. Any
-// kind of catalog will do.
+// ReadHistory reads at most two manifests, the mark and the notes of each timeline, unless some do not count.
+// Any kind of catalog will do.
 func ReadHistory(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) {
 	h := &History{repo: r, now: time.Now(), noted: map[string]time.Time{}, hasSnapshots: len(c.Entries) > 0}
 	if err := h.read(ctx, c); err != nil {

@@ -84,7 +84,8 @@ func UnattendedRepo(ctx context.Context, r *repo.Repo) (*repo.Repo, error) {
 	return inv.Repo, nil
 }
 
-// InventoryOfBackups lists a repository without checking the signatures of segments. It cannot locate a point.
+// InventoryOfBackups lists a repository without checking the signatures of segments. It cannot locate a
+// point.
 func InventoryOfBackups(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 	c, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
@@ -93,8 +94,8 @@ func InventoryOfBackups(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 	return InventoryOf(ctx, r, c)
 }
 
-// InventoryOf returns the inventory of a listing that the caller has made. If r belongs to an inventory, the result
-// shares its manifests and its history.
+// InventoryOf returns the inventory of a listing that the caller has made. If r belongs to an inventory, the
+// result shares its manifests and its history.
 func InventoryOf(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err error) {
 	inv := &Inventory{
 		Catalog: c, History: &History{}, taken: time.Now(), pins: r.Trust().Pins(),
@@ -148,8 +149,8 @@ func (inv *Inventory) UsersChanges(ctx context.Context, t object.Timeline) ([]Us
 	return all, err
 }
 
-// ListedCatalog returns a catalog in which no segment with this revision, or a later one, comes from a summary. If r
-// belongs to an inventory, it lists again only if that one has skipped such a segment.
+// ListedCatalog returns a catalog in which no segment with this revision, or a later one, comes from a
+// summary. If r belongs to an inventory, it lists again only if that one has skipped such a segment.
 func ListedCatalog(ctx context.Context, r *repo.Repo, from object.Revision) (*repo.Catalog, error) {
 	inv := carriedBy(r)
 	if inv == nil {
@@ -176,7 +177,8 @@ func listCatalog(ctx context.Context, r *repo.Repo, from object.Revision) (*repo
 	return repo.RecentCatalog(ctx, r, from)
 }
 
-// listingGoodFor is how long a listing is used again. A recorder may add changes while a person reads a question.
+// listingGoodFor is how long a listing is used again. A recorder may add changes while a person reads a
+// question.
 const listingGoodFor = time.Minute
 
 // Describes reports whether the inventory can stand in for a new one of r: it is recent, of the same
@@ -186,7 +188,8 @@ func (inv *Inventory) Describes(r *repo.Repo, now time.Time) bool {
 		slices.Equal(inv.pins, r.Trust().Pins())
 }
 
-// keptManifestsMax bounds the memory for manifests, of which any writer can store many. Others are read each time.
+// keptManifestsMax bounds the memory for manifests, of which any writer can store many. Others are read each
+// time.
 const keptManifestsMax = 16 << 20
 
 // A manifestStore reads each manifest once, since a manifest never changes. It passes everything else on.

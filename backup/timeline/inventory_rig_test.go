@@ -138,7 +138,8 @@ func (s site) mark(t object.Timeline, rev object.Revision, hours int) {
 
 func (s site) restoreAsB(hours int) {
 	must(0, s.repo.AddSuccessor(s.Context(), repo.Successor{
-		ClusterID: lineB1.Cluster, Timeline: lineA1, Revision: 50, NewRevision: 1000, Restored: hoursAgo(hours),
+		ClusterID: lineB1.Cluster, Timeline: lineA1, Revision: 50, NewRevision: 1000,
+		Restored: hoursAgo(hours),
 	}))
 }
 

@@ -64,7 +64,8 @@ func TestInventoryDefault(t *testing.T) {
 	}
 }
 
-// TestInventoryUntrusted: a refusal names the way to a trusted backup, and a backup that is passed over is reported.
+// TestInventoryUntrusted: a refusal names the way to a trusted backup, and a backup that is passed over is
+// reported.
 func TestInventoryUntrusted(t *testing.T) {
 	ctx, m1 := t.Context(), repotest.NewHost(t, "m1")
 	s := newSite(t, m1.Policy())
@@ -104,7 +105,8 @@ func TestOneListing(t *testing.T) {
 	first := s.take()
 	must(UnattendedRepo(ctx, first.Repo))
 	for _, inv := range []*Inventory{
-		must(TakeInventory(ctx, first.Repo)), must(InventoryOf(ctx, first.Repo, must(ListedCatalog(ctx, first.Repo, 0)))),
+		must(TakeInventory(ctx, first.Repo)),
+		must(InventoryOf(ctx, first.Repo, must(ListedCatalog(ctx, first.Repo, 0)))),
 	} {
 		var got []object.Revision
 		for _, m := range must(inv.PerTimeline(ctx)) {
@@ -166,7 +168,8 @@ func TestThinOut(t *testing.T) {
 	s.record(lineA1, 200, 200, 1)
 	for p, want := range map[*trust.Policy]int{m1.Policy(): 0, overriding: 0, m1.Policy(m1): 7} {
 		inv := s.as(p).take()
-		if left := repo.CountSegments(inv.Catalog.Segments...); inv.Omitted != want || left != forgedKept+8-want {
+		if left := repo.CountSegments(inv.Catalog.Segments...); inv.Omitted != want ||
+			left != forgedKept+8-want {
 			t.Errorf("%d omitted and %d left, want %d omitted", inv.Omitted, left, want)
 		}
 	}
@@ -205,7 +208,8 @@ func TestShowsFreshness(t *testing.T) {
 	expect("dismissed", other, false)
 }
 
-// TestInventoryEnd: trusted segments extend a timeline, and a mark dates its end only if it is about that revision.
+// TestInventoryEnd: trusted segments extend a timeline, and a mark dates its end only if it is about that
+// revision.
 func TestInventoryEnd(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	s := newSite(t, m1.Policy(m1))
@@ -263,11 +267,17 @@ func TestInventoryCompare(t *testing.T) {
 			func(f, c site) { f.put(shared, data); c.restoreAsB(2); c.backUp(lineB1, 1000, 1) }, true, false,
 		},
 		"only the store was lost": {
-			func(f, _ site) { must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began)); f.backUp(lineA1, 60, 1) },
+			func(f, _ site) {
+				must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began))
+				f.backUp(lineA1, 60, 1)
+			},
 			false, true,
 		},
 		"copied back into a new repository": {
-			func(f, _ site) { must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began)); f.put(shared, data) },
+			func(f, _ site) {
+				must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began))
+				f.put(shared, data)
+			},
 			false, false,
 		},
 		"the same members": {func(f, c site) { backUpOf(c, "m1", 55, 9); backUpOf(f, "m1", 90, 1) }, false, false},

@@ -55,8 +55,8 @@ func ClusterOf(a *probe.Answer, rev object.Revision, host string) Cluster {
 	return c
 }
 
-// RunningClusters returns the cluster of a survey as each member with a quorum shows it. founded returns when a
-// member began empty.
+// RunningClusters returns the cluster of a survey as each member with a quorum shows it. founded returns when
+// a member began empty.
 func RunningClusters(v *probe.View, host string, founded func(member uint64) time.Time) (all []Cluster) {
 	for _, a := range probe.SidesOf(v).Sides[0] {
 		if a.Quorum {
@@ -83,9 +83,11 @@ func (c Cluster) SeenIn(v *probe.View) Cluster {
 	return c
 }
 
-// AskCluster returns a cluster with a revision that includes every write before the call; false without a quorum.
-// It looks twice, since a member tells its revision before the linearizable read that makes it catch up.
-func AskCluster(ctx context.Context, look func(context.Context) (*probe.View, error), host string) (Cluster, bool) {
+// AskCluster returns a cluster with a revision that includes every write before the call; false without a
+// quorum. It looks twice, since a member tells its revision before the linearizable read that makes it catch
+// up.
+func AskCluster(ctx context.Context, look func(context.Context) (*probe.View, error), host string,
+) (Cluster, bool) {
 	first, err := look(ctx)
 	if err != nil {
 		return Cluster{}, false
@@ -238,7 +240,8 @@ func (h *History) CannotRelate(ctx context.Context, id object.ClusterID) bool {
 func (h *History) isAbandoned() bool {
 	claim, _ := h.repo.Identity()
 	isRecorded := func(l *line) bool { return h.now.Sub(l.mark.Time) < LiveGrace }
-	return !h.hasSnapshots && h.now.Sub(claim.Created) > LiveGrace && !slices.ContainsFunc(h.lines, isRecorded)
+	return !h.hasSnapshots && h.now.Sub(claim.Created) > LiveGrace &&
+		!slices.ContainsFunc(h.lines, isRecorded)
 }
 
 // Rejects returns why a timeline is not, or would not be, the established history; "" if it is.

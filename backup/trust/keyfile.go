@@ -24,8 +24,8 @@ const (
 	pemBlock   = "PRIVATE KEY"
 )
 
-// LoadSigner reads a key, and refuses one that others can read. The directory may belong to another user, who can
-// neither block this program nor redirect it to another file.
+// LoadSigner reads a key, and refuses one that others can read. The directory may belong to another user, who
+// can neither block this program nor redirect it to another file.
 func LoadSigner(path string) (*Signer, error) {
 	f, err := rootdir.Open(path)
 	if err != nil {

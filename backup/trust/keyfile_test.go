@@ -10,8 +10,8 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// TestLoadOrCreateSigner checks that programs that create the key at the same time get the same one, which others
-// cannot read.
+// TestLoadOrCreateSigner checks that programs that create the key at the same time get the same one, which
+// others cannot read.
 func TestLoadOrCreateSigner(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state", "signing-key")
 	keys := make([]Key, 8)
@@ -40,8 +40,8 @@ func TestLoadOrCreateSigner(t *testing.T) {
 	}
 }
 
-// TestLoadSignerRefuses checks that the owner of the directory can neither redirect nor block the program, and
-// that a key that others can read is refused.
+// TestLoadSignerRefuses checks that the owner of the directory can neither redirect nor block the program,
+// and that a key that others can read is refused.
 func TestLoadSignerRefuses(t *testing.T) {
 	dir := t.TempDir()
 	good := filepath.Join(dir, "good")

@@ -48,7 +48,8 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if o.Boot == nil { // which needs a directory
 		path = s.Unlink()
 	}
-	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage(stage, m.Object.Size),
+	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities,
+		o.Progress.Stage(stage, m.Object.Size),
 		true); err != nil {
 		return err
 	}
@@ -156,7 +157,8 @@ type Backup struct {
 	Signed      trust.Verdict       `json:"signed"` // who signed the manifest
 	// Stores are the names of the stores in which it is good, if several were listed.
 	Stores []string `json:"stores,omitempty"`
-	// Compact is the beginning of the snapshot's own history; changelog.UnknownCompact if its manifest is unreadable.
+	// Compact is the beginning of the snapshot's own history; changelog.UnknownCompact if its manifest is
+	// unreadable.
 	Compact object.Revision `json:"-"`
 	// Recipients are the public keys that it is encrypted to.
 	Recipients []string `json:"-"`

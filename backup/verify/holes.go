@@ -69,7 +69,8 @@ func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []coord.RecordedGa
 		return nil
 	}
 	var through object.Revision
-	open, _ := retention.PrunePlansOf(l.o.Repo).Unfinished(ctx) // first: it may finish before the second listing
+	// first: it may finish before the second listing
+	open, _ := retention.PrunePlansOf(l.o.Repo).Unfinished(ctx)
 	for _, p := range open {
 		for _, rm := range p.Segments {
 			for _, key := range rm.Keys {

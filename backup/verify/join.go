@@ -83,7 +83,9 @@ func (l *logCheck) reportJoins() {
 
 // reportMixed reports the revisions that cannot be restored from a backup. If the contradiction lies within
 // the backup, that is no base from then on.
-func (l *logCheck) reportMixed(id object.SnapshotID, base object.Revision, found *timeline.ContradictionError) {
+func (l *logCheck) reportMixed(id object.SnapshotID, base object.Revision,
+	found *timeline.ContradictionError,
+) {
 	first := max(base, found.Revision)
 	last := max(first, min(l.nextSnapshot(base)-1, l.verdict.Last))
 	if found.Revision <= base {

@@ -50,7 +50,8 @@ func (l *logCheck) targets() []target {
 				true, "backup %s has", s.ID)
 			out[len(out)-1].backup = s.ID
 		} else if p := m.MadeFrom.Proof; p != nil {
-			add(changelog.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV}, true,
+			add(changelog.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV},
+				true,
 				"member %s reported at %s", p.MemberID, p.Time.UTC().Format(time.RFC3339))
 		}
 	}
@@ -213,7 +214,9 @@ func (r *roll) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	plan, err := changelog.Cover([]changelog.Snapshot{{Entry: r.base.Entry, Compact: changelog.UnknownCompact}}, usable,
+	plan, err := changelog.Cover([]changelog.Snapshot{{
+		Entry: r.base.Entry, Compact: changelog.UnknownCompact,
+	}}, usable,
 		l.timeline, last)
 	if err != nil {
 		return err

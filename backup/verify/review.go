@@ -67,8 +67,10 @@ type Review struct {
 	repo *repo.Repo
 }
 
-// ReviewUnsigned reviews a repository and changes nothing. Encrypted segments are decoded only with identities.
-func ReviewUnsigned(ctx context.Context, r *repo.Repo, ids []age.Identity, progress point.Progress) (*Review, error) {
+// ReviewUnsigned reviews a repository and changes nothing. Encrypted segments are decoded only with
+// identities.
+func ReviewUnsigned(ctx context.Context, r *repo.Repo, ids []age.Identity, progress point.Progress,
+) (*Review, error) {
 	c, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
 		return nil, err
@@ -164,7 +166,8 @@ func (v *Review) addSegment(s object.Segment, ids []age.Identity) {
 // reviewReaders is how many objects are read at once; a decoder takes some 20 MiB.
 const reviewReaders = 8
 
-func (v *Review) readItems(ctx context.Context, items []ReviewItem, stage string, progress point.Progress) error {
+func (v *Review) readItems(ctx context.Context, items []ReviewItem, stage string, progress point.Progress,
+) error {
 	var total int64
 	for _, it := range items {
 		total += it.Bytes

@@ -103,8 +103,8 @@ func (g *rig) expectStates(r *repo.Repo, want ...trust.State) {
 	}
 }
 
-// TestReviewLeavesOut checks that arrival counts and not the date in a name, also after the first signed object is
-// pruned.
+// TestReviewLeavesOut checks that arrival counts and not the date in a name, also after the first signed
+// object is pruned.
 func TestReviewLeavesOut(t *testing.T) {
 	for name, sign := range map[string]func(*rig, *repo.Repo) string{
 		"backup":  func(g *rig, r *repo.Repo) string { _, key := g.putBackup(r, 4); return key },
@@ -119,7 +119,8 @@ func TestReviewLeavesOut(t *testing.T) {
 			first := sign(g, g.openAs(repotest.NewHost(t, "m2").Policy()))
 			g.putBackup(g.old, 5)
 			g.putSegment(g.old, 6)
-			g.check(g.expectReview(ReviewIntact, ReviewDamaged, ReviewLate, ReviewIntact, ReviewLate).Adopt(t.Context()))
+			g.check(g.expectReview(ReviewIntact, ReviewDamaged, ReviewLate, ReviewIntact,
+				ReviewLate).Adopt(t.Context()))
 			g.check(os.Remove(g.dir + "/main/" + first))
 			g.expectReview(ReviewDamaged, ReviewLate, ReviewLate)
 			g.expectStates(g.own, trust.Trusted, trust.Unsigned, trust.Unsigned, trust.Trusted,
@@ -181,7 +182,9 @@ func TestReviewLongLog(t *testing.T) {
 	all, id := make([]repo.AdoptedObject, 21_000), object.NewSnapshotID(repotest.Day)
 	for i := range all {
 		rev := object.Revision(i + 1)
-		all[i] = repo.AdoptedObject{Key: object.SegmentKey(line, rev, rev, id, true), SHA256: [32]byte{byte(i)}}
+		all[i] = repo.AdoptedObject{
+			Key: object.SegmentKey(line, rev, rev, id, true), SHA256: [32]byte{byte(i)},
+		}
 	}
 	g.check(repo.AdoptedSegments.Sign(t.Context(), g.own.Documents(), all, time.Time{}))
 	index := repo.NewAdoptionIndex(g.own.Documents(), repo.AdoptedSegments)

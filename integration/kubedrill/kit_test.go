@@ -31,7 +31,8 @@ func storeKitWithFile(r *rig, master repotest.Host, flag, content string) *kit.M
 	must(t, err)
 	main, err := repo.Open(t.Context(), st, "main")
 	must(t, err)
-	stored, _, err := kit.StoreOf(main.Trusting(master.Policy()).Documents()).Put(t.Context(), master.Pin().Host,
+	stored, _, err := kit.StoreOf(main.Trusting(master.Policy()).Documents()).Put(t.Context(),
+		master.Pin().Host,
 		archive, []age.Recipient{id.Recipient()}, time.Now())
 	must(t, err)
 	return stored

@@ -18,9 +18,9 @@ import (
 // computedKinds has the files that pass a variable as the kind of a document, each with the pattern of the
 // kinds in the product's sources.
 var computedKinds = map[string]string{
-	"backup/coord/marks_reports.go":     `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
-	"backup/repo/object/documents_board.go":      `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
-	"backup/timeline/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users|compared|dates)Kind += "([a-z-]+)"`,
+	"backup/coord/marks_reports.go":         `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
+	"backup/repo/object/documents_board.go": `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
+	"backup/timeline/notes.go":              `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files|archive|members|losses|rollback|users|compared|dates)Kind += "([a-z-]+)"`,
 }
 
 // inCompat are the formats that need a break, a copy or a long log. integration/compat has them: in the
@@ -35,9 +35,9 @@ var unreleased = []string{"users/1", "compared/1", "signers/3", "signers/4", "da
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{
-	"backup/recorder/spool.go", // on the daemon's own disk
-	"backup/repo/memory.go", // likewise
-	"backup/repo/object/documents_signature.go",    // passes its arguments on
+	"backup/recorder/spool.go",                  // on the daemon's own disk
+	"backup/repo/memory.go",                     // likewise
+	"backup/repo/object/documents_signature.go", // passes its arguments on
 }
 
 // TestGoldenHasAllFormats: every format that the code writes is documented. Once released, it is in a golden

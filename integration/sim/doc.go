@@ -9,8 +9,8 @@
 // plans compete for the cluster in another storm, and must finish after it. TestSeeds fails if a kind of
 // fault or outcome never occurs.
 //
-//   - The store has every fault of integration/storetest, late listings, a full bucket, and hosts that are cut
-//     off. It passes the conformance suite, and is the only stand-in for a store that tests may use.
+//   - The store has every fault of integration/storetest, late listings, a full bucket, and hosts that are
+//     cut off. It passes the conformance suite, and is the only stand-in for a store that tests may use.
 //   - Processes are killed before any request, or between a change and its answer. The next one finds the
 //     spool or the journal of that moment.
 //   - etcd stops, restarts, and compacts revisions that were not recorded yet.

@@ -120,7 +120,10 @@ func (tr *trial) crashInEachPhase(oldUnit bool) (all []*crash) {
 	for _, m := range tr.cluster.Members {
 		m.Must(tr.t, "cp", m.Files.Config, "/root/old")
 	}
-	bothPorts := []string{rollout.ActionSwitchClients, rollout.ActionSwitchPeers, rollout.ActionProbe, rollout.ActionAwaitClients}
+	bothPorts := []string{
+		rollout.ActionSwitchClients, rollout.ActionSwitchPeers, rollout.ActionProbe,
+		rollout.ActionAwaitClients,
+	}
 	tr.onPoint = func(p point) {
 		if p.moment != "before do" || !slices.Contains(steps, p.step.Name) {
 			return

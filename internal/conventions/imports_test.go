@@ -122,14 +122,14 @@ func TestImports(t *testing.T) {
 // TestIndirectImports: a rule sees through other packages, and a tie excuses no further import.
 func TestIndirectImports(t *testing.T) {
 	rule, graph := importRule{of: "membership", forbidden: "backup"}, importGraph{
-		"membership/change":     {"fmt", "cmd/internal/config"},
-		"membership/change": {"cmd/internal/config"},
-		"cmd/internal/config":    {"backup/store"},
+		"membership/change":   {"fmt", "cmd/internal/config"},
+		"membership/change":   {"cmd/internal/config"},
+		"cmd/internal/config": {"backup/store"},
 	}
 	for name, want := range map[string][]string{
-		"membership/change":     {"membership/change", "cmd/internal/config", "backup/store"},
-		"membership/change": nil,
-		"cmd/internal/config":    nil,
+		"membership/change":   {"membership/change", "cmd/internal/config", "backup/store"},
+		"membership/change":   nil,
+		"cmd/internal/config": nil,
 	} {
 		if got := rule.violation(graph, name); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)

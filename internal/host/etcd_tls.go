@@ -49,8 +49,8 @@ func PeerTLS(m *Machine, e *Workload, peerURL string) (*tls.Config, error) {
 		nil
 }
 
-// CheckServerTLS wants etcd's certificate for clients to be valid for the URL at which they reach it. own is how
-// this program reaches the cluster; may be nil.
+// CheckServerTLS wants etcd's certificate for clients to be valid for the URL at which they reach it. own is
+// how this program reaches the cluster; may be nil.
 func CheckServerTLS(m *Machine, e *Workload, clientURL string, own *tls.Config) error {
 	if !strings.HasPrefix(clientURL, "https://") || e.Value("auto-tls") == "true" {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"etcd-steward/internal/host/conf"
 )
 
-// ClientTLS names the files of an etcd client. They are read at every handshake, so renewed certificates need no
-// restart.
+// ClientTLS names the files of an etcd client. They are read at every handshake, so renewed certificates need
+// no restart.
 type ClientTLS struct {
 	// etcd's CA. Default: detected.
 	CA string `yaml:"ca"`
@@ -47,8 +47,8 @@ type ClientSettings struct {
 // unit names them.
 var environmentFiles = []string{"/etc/etcd.env", "/etc/default/etcd", "/etc/etcd/etcd.conf"}
 
-// FindClientSettings returns how to reach the etcd of that name, or the only one. It returns an error if there are
-// several, or none of that name.
+// FindClientSettings returns how to reach the etcd of that name, or the only one. It returns an error if
+// there are several, or none of that name.
 func FindClientSettings(m *Machine, name string) (ClientSettings, error) {
 	if o := m.Owner; o != nil && o.Endpoint != "" && name == "" {
 		return ClientSettings{

@@ -36,8 +36,8 @@ func ControlPlaneURL(w *Workload) string {
 	return "https://" + net.JoinHostPort(at, cmp.Or(w.Settings["secure-port"].Value, securePorts[w.Program]))
 }
 
-// AskAPIServer returns nil if an API server is ready, which includes its check of etcd. If anonymous requests are
-// denied, it authenticates with the server's own client certificate for kubelets.
+// AskAPIServer returns nil if an API server is ready, which includes its check of etcd. If anonymous requests
+// are denied, it authenticates with the server's own client certificate for kubelets.
 func AskAPIServer(ctx context.Context, m *Machine, w *Workload) error {
 	cfg := &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -75,8 +75,8 @@ const hiddenReady = 15 * time.Second
 // A ReadyPoller asks one API server repeatedly. The zero value is ready to use.
 type ReadyPoller struct{ hiddenSince time.Time }
 
-// Ask is like the function [AskAPIServer], but also accepts a server that has denied access for some time. One denial
-// proves nothing: every API server denies access until it has loaded its RBAC roles.
+// Ask is like the function [AskAPIServer], but also accepts a server that has denied access for some time.
+// One denial proves nothing: every API server denies access until it has loaded its RBAC roles.
 func (g *ReadyPoller) Ask(ctx context.Context, m *Machine, w *Workload) error {
 	err := AskAPIServer(ctx, m, w)
 	switch {

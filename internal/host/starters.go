@@ -24,12 +24,13 @@ type starter struct {
 // maxStarterWarnings leaves space for the other warnings of a plan.
 const maxStarterWarnings = 8
 
-// CheckStarters returns an error (exit 4) if something could start an etcd even while it is held, and warnings about
-// the other starters.
+// CheckStarters returns an error (exit 4) if something could start an etcd even while it is held, and
+// warnings about the other starters.
 func CheckStarters(m *Machine, e *Workload) (warnings []string, err error) {
 	var reasons []string
 	var commands []hint.Text
-	for _, s := range slices.Concat(containerStarters(m, e), renewalStarters(m), upgradeStarters(m), jobStarters(m, e),
+	for _, s := range slices.Concat(containerStarters(m, e), renewalStarters(m), upgradeStarters(m),
+		jobStarters(m, e),
 		missedStarters(m)) {
 		if s.defeats {
 			reasons, commands = append(reasons, s.what), append(commands, s.disable)
@@ -89,12 +90,12 @@ func renewalStarters(m *Machine) []starter {
 	return nil
 }
 
-// foreignProcess matches the status of a process of another user than root, or in a container. Such a process can
-// choose its name, and must not be able to prevent a restore.
+// foreignProcess matches the status of a process of another user than root, or in a container. Such a process
+// can choose its name, and must not be able to prevent a restore.
 var foreignProcess = regexp.MustCompile(`(?m)^(Uid:\t[1-9]|NSpid:\t\d+\t)`)
 
-// upgradeStarters returns upgrades by kubeadm. If etcd stays down, one that runs puts its copies of the data and
-// the manifest back.
+// upgradeStarters returns upgrades by kubeadm. If etcd stays down, one that runs puts its copies of the data
+// and the manifest back.
 func upgradeStarters(m *Machine) (all []starter) {
 	for _, pid := range m.ProcessesWith("kubeadm", "upgrade") {
 		if status, _ := os.ReadFile(fmt.Sprintf("%s/%d/status", m.ProcDir(), pid)); foreignProcess.Match(status) {

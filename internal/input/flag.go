@@ -32,8 +32,8 @@ func CutFlag(args []string) (words []string, err error) {
 	return args[:2], nil
 }
 
-// CheckFlagValue returns an error if the words that CutFlag has returned have a blank value. An empty one is accepted
-// if it means "none" for this flag.
+// CheckFlagValue returns an error if the words that CutFlag has returned have a blank value. An empty one is
+// accepted if it means "none" for this flag.
 func CheckFlagValue(words []string, emptyIsNone bool) error {
 	flag, value, _ := strings.Cut(strings.Join(words, "="), "=")
 	if IsBlank(value) && (value != "" || !emptyIsNone) {

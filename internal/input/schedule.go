@@ -34,8 +34,8 @@ type Schedule struct {
 	loc   *time.Location
 }
 
-// ParseSchedule parses five cron fields (six with seconds first), a descriptor such as @daily or @every 5m, an
-// interval, or "never". The fields are local time in loc. A schedule without a tick in five years is an
+// ParseSchedule parses five cron fields (six with seconds first), a descriptor such as @daily or @every 5m,
+// an interval, or "never". The fields are local time in loc. A schedule without a tick in five years is an
 // error.
 func ParseSchedule(text string, loc *time.Location) (Schedule, error) {
 	s := Schedule{text: strings.TrimSpace(text), loc: loc}
@@ -213,7 +213,8 @@ var (
 	untilSunday = regexp.MustCompile(`^([0-7]|mon|tue|wed|thu|fri|sat)-(?:7|sun)(?:/([1-7]))?$`)
 )
 
-// respellSchedule returns a schedule as package cron and all releases read it. One that they read stays unchanged.
+// respellSchedule returns a schedule as package cron and all releases read it. One that they read stays
+// unchanged.
 func respellSchedule(text string) (string, error) {
 	if _, err := cronParser.Parse(text); err == nil {
 		return text, nil

@@ -206,7 +206,8 @@ func TestScheduleSpellings(t *testing.T) {
 	for typed, cause := range map[string]string{
 		"0 0 3 ? * 7": "Saturday in Quartz", "*-*-* 02:30:00": "needs cron fields", "1 month": "months differ",
 	} {
-		if _, err := input.ParseSchedule(typed, time.UTC); err == nil || !strings.Contains(err.Error(), cause) {
+		if _, err := input.ParseSchedule(typed, time.UTC); err == nil ||
+			!strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: got %v, want %q", typed, err, cause)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	_ "time/tzdata" // for hosts without zone files
 )
 
-// listedLayout is the layout of tables. Their times are cut to seconds, so each means the end of its second: the
-// backup that was listed with it must not be after it.
+// listedLayout is the layout of tables. Their times are cut to seconds, so each means the end of its second:
+// the backup that was listed with it must not be after it.
 const listedLayout = "2006-01-02 15:04:05Z"
 
 var (

@@ -16,8 +16,8 @@ var (
 	following sync.Once
 )
 
-// SetHeapLimit sets the limit in bytes, unless GOMEMLIMIT has. After each garbage collection, either limit is raised
-// as far as the live heap needs, or lowered again.
+// SetHeapLimit sets the limit in bytes, unless GOMEMLIMIT has. After each garbage collection, either limit is
+// raised as far as the live heap needs, or lowered again.
 func SetHeapLimit(limit int64) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -52,8 +52,8 @@ func followLiveHeap() {
 	}, struct{}{})
 }
 
-// heapLimitFor returns the wanted limit until four fifths of it are live. Each further byte raises it by one and
-// a half, so that the work of a collection stays in proportion to what it frees.
+// heapLimitFor returns the wanted limit until four fifths of it are live. Each further byte raises it by one
+// and a half, so that the work of a collection stays in proportion to what it frees.
 func heapLimitFor(wanted, live int64) int64 {
 	return wanted + max(0, live-wanted/5*4)*3/2
 }

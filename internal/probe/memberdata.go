@@ -31,8 +31,8 @@ type DataReading struct {
 // startEntries is more than the entries with which a cluster of nine begins, before any client has written.
 const startEntries = 32
 
-// State returns DataEmpty, DataSound or DataDamaged. An etcd that ends in its first moments leaves files, but has
-// acknowledged nothing. Such a directory is empty only if all of it could be read.
+// State returns DataEmpty, DataSound or DataDamaged. An etcd that ends in its first moments leaves files, but
+// has acknowledged nothing. Such a directory is empty only if all of it could be read.
 func (r DataReading) State() DataState {
 	mayHaveKeys := r.LogUnreadable || r.LogHasWrites || r.DatabaseUsed || r.LastIndex >= startEntries
 	isMember := r.LastIndex > 0 && r.Listed && !r.Damaged
@@ -48,11 +48,12 @@ func (r DataReading) State() DataState {
 // bumpUnit is the least that a restore of steward adds to the revision.
 const bumpUnit = 1_000_000_000
 
-// DataReplaces reports whether data at one revision comes from a restore that followed the data at another. The
-// old cluster may have gone on writing, so half a bump counts.
+// DataReplaces reports whether data at one revision comes from a restore that followed the data at another.
+// The old cluster may have gone on writing, so half a bump counts.
 func DataReplaces(revision, old int64) bool { return revision-old >= bumpUnit/2 }
 
-// ContentComparison is the result of comparing the keys of a disk and the store at their last common revision.
+// ContentComparison is the result of comparing the keys of a disk and the store at their last common
+// revision.
 type ContentComparison int
 
 // The results.
@@ -77,7 +78,8 @@ const (
 	DiskIncludes
 )
 
-// DiskAgainstStore compares the last revisions of a disk and the store. A side that was not read has revision 0.
+// DiskAgainstStore compares the last revisions of a disk and the store. A side that was not read has revision
+// 0.
 func DiskAgainstStore(disk, store int64, content ContentComparison) DiskStanding {
 	switch {
 	case disk == 0, store == 0, content == ContentForked:

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// A YAMLWriter takes a sequence of JSON objects or arrays, and writes a YAML document for each. Fields keep their
-// order and numbers their digits. Output that does not begin like JSON is passed on unchanged.
+// A YAMLWriter takes a sequence of JSON objects or arrays, and writes a YAML document for each. Fields keep
+// their order and numbers their digits. Output that does not begin like JSON is passed on unchanged.
 type YAMLWriter struct {
 	*io.PipeWriter
 	done chan error

@@ -39,8 +39,8 @@ type CALocation struct {
 	Key  string // "" if none was found
 }
 
-// LocateCA finds the files of the CA in a directory, or the key that belongs to a certificate file. If there is
-// no certificate, the error wraps [fs.ErrNotExist].
+// LocateCA finds the files of the CA in a directory, or the key that belongs to a certificate file. If there
+// is no certificate, the error wraps [fs.ErrNotExist].
 func LocateCA(path string) (CALocation, error) {
 	noCA := func(err error) error {
 		return fail.New(fail.Usage, fail.Mark(err, certs.ErrNoCA),
@@ -239,8 +239,8 @@ type File struct {
 	Secret bool
 }
 
-// EncodeCA returns the files of a CA in dir: ca.key.age, or ca.key without recipients, and then ca.crt. In that
-// order, a crash never leaves a certificate whose key is lost.
+// EncodeCA returns the files of a CA in dir: ca.key.age, or ca.key without recipients, and then ca.crt. In
+// that order, a crash never leaves a certificate whose key is lost.
 func EncodeCA(dir string, a *Authority, recipients []age.Recipient) ([]File, error) {
 	text, err := EncodeKey(a.Key)
 	if err != nil {

@@ -121,7 +121,8 @@ func TestRenewKeepsKeyAndConstraints(t *testing.T) {
 	if err := CheckAnswer(csr, must(old.Sign(csr, now, 0)), certList{renewed.Cert}, now); err != nil {
 		t.Error(err)
 	}
-	if !bytes.Equal(renewed.Cert.SubjectKeyId, old.Cert.SubjectKeyId) || !renewed.TrustedBy(certList{old.Cert}) {
+	if !bytes.Equal(renewed.Cert.SubjectKeyId, old.Cert.SubjectKeyId) ||
+		!renewed.TrustedBy(certList{old.Cert}) {
 		t.Error("the renewed CA has another identity")
 	}
 	must(must(Adopt(certList{old.Cert, renewed.Cert}, old.Key)).Sign(csr, later, 0))

@@ -31,7 +31,8 @@ type MoveOptions struct {
 	Off bool // leave the clients' traffic alone
 }
 
-// A MoveSession acts for one member, on its machine. It also assists when another session moves the leadership.
+// A MoveSession acts for one member, on its machine. It also assists when another session moves the
+// leadership.
 type MoveSession struct {
 	o         MoveOptions
 	cancel    context.CancelFunc

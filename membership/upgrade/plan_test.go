@@ -67,7 +67,8 @@ func checkOrder(t *testing.T, p *plan.Plan, leader string, size int, to Version)
 	for i, s := range order {
 		actions = append(actions, s.Action)
 		for _, earlier := range order[:i] {
-			if (s.Action == ActionRestart || s.Action != earlier.Action) && !waitsFor(p, s.Name, earlier.Name) {
+			if (s.Action == ActionRestart || s.Action != earlier.Action) &&
+				!waitsFor(p, s.Name, earlier.Name) {
 				t.Errorf("%s: %s does not wait for %s", p.Title, s.Name, earlier.Name)
 			}
 		}

@@ -137,8 +137,8 @@ func firstAnswering(ctx context.Context, urls []string) (string, error) {
 	return open[0], nil
 }
 
-// CheckCanFence returns an error if the etcd or the control plane of a machine could not be kept stopped, or not
-// be started as planned. The warnings name lesser risks.
+// CheckCanFence returns an error if the etcd or the control plane of a machine could not be kept stopped, or
+// not be started as planned. The warnings name lesser risks.
 func CheckCanFence(m *host.Machine, etcd *host.Workload) (warnings []string, err error) {
 	for _, w := range append([]host.Workload{*etcd}, m.Parts...) {
 		if w.Kind != host.StaticPod {

@@ -36,7 +36,8 @@ type MappedMember struct {
 // nameForm needs no quoting in units, environment files and manifests.
 var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
 
-// ParseAddressMap reads entries such as m1=n1@10.1.0.11 for a member, and 10.0.0.100=10.1.0.100 for another address.
+// ParseAddressMap reads entries such as m1=n1@10.1.0.11 for a member, and 10.0.0.100=10.1.0.100 for another
+// address.
 func ParseAddressMap(entries []string) (*AddressMap, error) {
 	m := &AddressMap{Text: strings.Join(entries, ","), Hosts: map[string]string{}}
 	for _, entry := range entries {

@@ -65,10 +65,12 @@ func prepareEdit(m *host.Machine, except []string, change func(*kit.Kit) kit.Ren
 	return e, err
 }
 
-// RenewCertificates prepares the replacement of the expired certificates of Kubernetes, also of those in kubeconfigs.
-// They keep their keys and names. except are files that the caller replaces.
+// RenewCertificates prepares the replacement of the expired certificates of Kubernetes, also of those in
+// kubeconfigs. They keep their keys and names. except are files that the caller replaces.
 func RenewCertificates(m *host.Machine, except []string) (*Edit, error) {
-	return prepareEdit(m, except, func(*kit.Kit) kit.RenewOptions { return kit.RenewOptions{Now: time.Now()} })
+	return prepareEdit(m, except, func(*kit.Kit) kit.RenewOptions {
+		return kit.RenewOptions{Now: time.Now()}
+	})
 }
 
 // Paths returns the files that the edit replaces.
@@ -170,8 +172,8 @@ func Readdress(m *host.Machine, from, to string) (*Edit, error) {
 	})
 }
 
-// RestartStaleControlPlane restarts the parts of the control plane that are older than their kubeconfigs. They read those
-// only once, and the kubelet replaces a pod only if its manifest has changed.
+// RestartStaleControlPlane restarts the parts of the control plane that are older than their kubeconfigs.
+// They read those only once, and the kubelet replaces a pod only if its manifest has changed.
 func RestartStaleControlPlane(ctx context.Context, m *host.Machine, say func(string, ...any)) error {
 	control := control.New(m)
 	for i := range m.Parts {

@@ -153,7 +153,8 @@ type Window struct {
 	Compare bool
 }
 
-// ApproximateStart returns the start of a window for which no person has named a time, so that it may begin earlier.
+// ApproximateStart returns the start of a window for which no person has named a time, so that it may begin
+// earlier.
 func ApproximateStart(at time.Time) point.Point { return point.Point{Time: at, OrEarlier: true} }
 
 // A Period is the recorded history in a Window.

@@ -14,8 +14,8 @@ import (
 	"etcd-steward/restore/kube/diff"
 )
 
-// LaterHistory is what was recorded after a restore point. The checks of that point share one reading of it. The
-// restore itself does not need that reading, so it is bounded.
+// LaterHistory is what was recorded after a restore point. The checks of that point share one reading of it.
+// The restore itself does not need that reading, so it is bounded.
 type LaterHistory struct {
 	Repo *Repo
 	At   *point.Located

@@ -26,9 +26,9 @@ type Journal struct {
 	After    []byte `json:"after,omitempty"`
 }
 
-// A LastPutBack is the last one that wrote a selection of keys. With it, the same command finishes an interrupted
-// run, and does not undo a finished one. "The newest point" or "15 minutes ago" would otherwise mean another
-// point by then.
+// A LastPutBack is the last one that wrote a selection of keys. With it, the same command finishes an
+// interrupted run, and does not undo a finished one. "The newest point" or "15 minutes ago" would otherwise
+// mean another point by then.
 type LastPutBack struct {
 	Journal `json:"journal"`
 	// Asked are the flags of the restore point, as they were typed.

@@ -27,7 +27,8 @@ func must(t *testing.T, err error) {
 }
 
 // newJob returns one for stored keys, which compares with the cluster as it is now.
-func newJob(t *testing.T, cli *clientv3.Client, prefix string, stored map[string]revision.KeyValue) *PutBackJob {
+func newJob(t *testing.T, cli *clientv3.Client, prefix string, stored map[string]revision.KeyValue,
+) *PutBackJob {
 	j := &PutBackJob{KV: cli, Range: query.Prefix(prefix)}
 	j.Stored = func(context.Context, query.Range) iter.Seq2[revision.KeyValue, error] {
 		return func(yield func(revision.KeyValue, error) bool) {
@@ -84,8 +85,8 @@ func (r *round) interfere() {
 	}
 }
 
-// TestPutBackAnyKeys: with any keys, small limits, other clients and interruptions, the cluster ends with the stored
-// keys that may be written, and with all that a client did meanwhile.
+// TestPutBackAnyKeys: with any keys, small limits, other clients and interruptions, the cluster ends with the
+// stored keys that may be written, and with all that a client did meanwhile.
 func TestPutBackAnyKeys(t *testing.T) {
 	c := lab.StartEtcd(t, lab.EtcdOptions{
 		UnsafeNoFsync: true, ExtraArgs: []string{"--max-txn-ops=7", "--max-request-bytes=8000"},
@@ -142,8 +143,8 @@ func (r *round) finish(j *PutBackJob) {
 	}
 }
 
-// TestPutBackLimits: a key that no request can hold is named, and the others are written. A full database is an
-// error.
+// TestPutBackLimits: a key that no request can hold is named, and the others are written. A full database is
+// an error.
 func TestPutBackLimits(t *testing.T) {
 	c := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true, ExtraArgs: []string{"--quota-backend-bytes=1000000"}})
 	cli, carryOn := c.Client(t), func([]byte) error { return nil }

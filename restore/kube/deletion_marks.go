@@ -17,8 +17,8 @@ const (
 // ErrNotPlainProtobuf is returned for a value that is encrypted, damaged, or in another format than protobuf.
 var ErrNotPlainProtobuf = errors.New("is encrypted at rest or not protobuf, so steward cannot write it back faithfully")
 
-// RemoveDeletionMarks returns a value without the deletion's time and grace period, and without the finalizers that a
-// cascading deletion adds. earlier are the finalizers from before the deletion, which stay.
+// RemoveDeletionMarks returns a value without the deletion's time and grace period, and without the
+// finalizers that a cascading deletion adds. earlier are the finalizers from before the deletion, which stay.
 func RemoveDeletionMarks(value []byte, earlier []string) ([]byte, error) {
 	const magic = "k8s\x00"
 	envelope, isProtobuf := bytes.CutPrefix(value, []byte(magic))
@@ -34,7 +34,8 @@ func RemoveDeletionMarks(value []byte, earlier []string) ([]byte, error) {
 	return append([]byte(magic), rest...), nil
 }
 
-// withoutFields drops fields from the message at the end of a path. Each step of the path must occur exactly once.
+// withoutFields drops fields from the message at the end of a path. Each step of the path must occur exactly
+// once.
 func withoutFields(message []byte, path []protowire.Number, drops func(protowire.Number, string) bool,
 ) (out []byte, ok bool) {
 	entered := 0

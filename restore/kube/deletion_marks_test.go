@@ -51,7 +51,8 @@ func storedClaim(t *testing.T, seed uint64, meta *metav1.ObjectMeta) []byte {
 	return append(kubetest.Envelope("v1", "PersistentVolumeClaim", message), unknownFields(rng)...)
 }
 
-// TestRemoveDeletionMarks: without its marks, a value has exactly the bytes that it would have had without the deletion.
+// TestRemoveDeletionMarks: without its marks, a value has exactly the bytes that it would have had without
+// the deletion.
 func TestRemoveDeletionMarks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	cascades := [][]string{nil, {"orphan"}, {"foregroundDeletion"}}

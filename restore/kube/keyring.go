@@ -96,7 +96,8 @@ func keysOfKit(ctx context.Context, stored kit.Store, listed *kit.Manifest, ids 
 }
 
 // ReadSignedKit returns the content of a listed node kit, if its host has signed it.
-func ReadSignedKit(ctx context.Context, stored kit.Store, listed *kit.Manifest, ids []age.Identity) (*kit.Kit, error) {
+func ReadSignedKit(ctx context.Context, stored kit.Store, listed *kit.Manifest, ids []age.Identity,
+) (*kit.Kit, error) {
 	trusted, err := stored.Find(ctx, listed.Host, listed.ID) // checks the signature
 	if err != nil {
 		return nil, err

@@ -11,8 +11,8 @@ import (
 	"etcd-steward/restore/kube"
 )
 
-// TestKeyringOfThisMachine: its keys are read once, and only if the given ones fail. integration/kubedrill tests those
-// of node kits.
+// TestKeyringOfThisMachine: its keys are read once, and only if the given ones fail. integration/kubedrill
+// tests those of node kits.
 func TestKeyringOfThisMachine(t *testing.T) {
 	const key, plain = "/registry/secrets/shop/db", "k8s\x00secret"
 	root, notes := t.TempDir(), ""

@@ -35,7 +35,9 @@ func TestFindOrphans(t *testing.T) {
 	}
 	c.Stop(0)
 	var got []string
-	err := FindOrphans(t.Context(), datadir.DBPath(c.DataDir(0)), func(name string) { got = append(got, name) })
+	err := FindOrphans(t.Context(), datadir.DBPath(c.DataDir(0)), func(name string) {
+		got = append(got, name)
+	})
 	if err != nil || !slices.Equal(got, []string{"pods/orphan -n shop"}) {
 		t.Errorf("got %q, %v", got, err)
 	}

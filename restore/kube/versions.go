@@ -93,7 +93,8 @@ func alike(kind schema.GroupVersionKind) []string {
 	return []string{kind.Version}
 }
 
-// NewestKind returns the kind whose Go type decodes a stored one. One type per family keeps the program small.
+// NewestKind returns the kind whose Go type decodes a stored one. One type per family keeps the program
+// small.
 func NewestKind(stored schema.GroupVersionKind) schema.GroupVersionKind {
 	if !IsAlpha(stored) {
 		stored.Version = alike(stored)[0]
@@ -137,7 +138,8 @@ func ToServedVersion(u *unstructured.Unstructured, served []string) error {
 	return nil
 }
 
-// ConvertVersion is ToServedVersion for an object that is about to be written. The notes say what was changed.
+// ConvertVersion is ToServedVersion for an object that is about to be written. The notes say what was
+// changed.
 func ConvertVersion(u *unstructured.Unstructured, served []string) (notes []string, err error) {
 	stored := u.GetAPIVersion()
 	if err := ToServedVersion(u, served); err != nil {
@@ -152,8 +154,8 @@ func ConvertVersion(u *unstructured.Unstructured, served []string) (notes []stri
 	return notes, nil
 }
 
-// PromoteVersion turns a value of the Go type of NewestKind(stored) into the object that API servers serve. A beta
-// version becomes the stable one. An alpha version stays: the release that stores it has no stable one.
+// PromoteVersion turns a value of the Go type of NewestKind(stored) into the object that API servers serve. A
+// beta version becomes the stable one. An alpha version stays: the release that stores it has no stable one.
 func PromoteVersion(value runtime.Object, stored schema.GroupVersionKind) (_ runtime.Object, err error) {
 	kind := stored
 	if strings.Contains(stored.Version, "beta") {

@@ -45,7 +45,8 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 		n.Note("this master is empty: it needs its node kit first")
 	}
 	out, content, err := n.openOwnKit(ctx, clone)
-	if unmapped, lacks := errors.AsType[*install.UnmappedHostsError](err); lacks && n.ExpectsNewMachines && !n.Yes &&
+	if unmapped, lacks := errors.AsType[*install.UnmappedHostsError](err); lacks && n.ExpectsNewMachines &&
+		!n.Yes &&
 		n.Interactive() {
 		out, content, err = n.completeMap(ctx, unmapped, clone)
 	}
@@ -66,7 +67,8 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 }
 
 // completeMap asks for the addresses of no member, such as a load balancer's, and opens the kit again.
-func (n *Node) completeMap(ctx context.Context, unmapped *install.UnmappedHostsError, clone bool) (*RestoredKit, *kit.Kit,
+func (n *Node) completeMap(ctx context.Context, unmapped *install.UnmappedHostsError,
+	clone bool) (*RestoredKit, *kit.Kit,
 	error,
 ) {
 	for _, host := range unmapped.Hosts() {
@@ -182,7 +184,8 @@ func (n *Node) checkOffered(k cluster.Kit, m *install.AddressMap) error {
 
 // installOffered restores the kit that a plan names if this machine is empty, and updates the site. It also
 // replaces another version that waits for data, if that has other encryption keys.
-func (n *Node) installOffered(ctx context.Context, p *plan.Plan, site *cluster.Site, k cluster.Kit, m *install.AddressMap,
+func (n *Node) installOffered(ctx context.Context, p *plan.Plan, site *cluster.Site, k cluster.Kit,
+	m *install.AddressMap,
 ) error {
 	needed := n.takesOffer(m)
 	if has := n.waitingKit(); !needed && (has.Host != k.Host || has.ID == k.ID) {

@@ -72,7 +72,8 @@ func (n *Node) MemberHere(p *plan.Plan) (string, error) {
 
 // Actions returns the actions of a restore that is already open. The sources must trust the signers of its
 // basis, and follow the links that come with its keys.
-func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys cluster.HandoverMachine) (plan.Actions, error) {
+func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys cluster.HandoverMachine,
+) (plan.Actions, error) {
 	n.EncryptAsBefore(b.Recipients)
 	site, err := n.restoreSite(ctx)
 	if err != nil {

@@ -123,8 +123,11 @@ func (r *Restoration) kitOfPoint(ctx context.Context, fits func(*kit.Kit) bool) 
 	if err != nil {
 		return nil, nil
 	}
-	versions, _ := kit.StoreOf(out.repo.Documents()).History(ctx, from) // the caller says what was not compared
-	versions = slices.DeleteFunc(versions, func(k *kit.Manifest) bool { return k.Signed.State != trust.Trusted })
+	// the caller says what was not compared
+	versions, _ := kit.StoreOf(out.repo.Documents()).History(ctx, from)
+	versions = slices.DeleteFunc(versions, func(k *kit.Manifest) bool {
+		return k.Signed.State != trust.Trusted
+	})
 	at := r.Located().AsOf
 	// The newest is first. Those after the point come last, the earliest of them first.
 	later := slices.IndexFunc(versions, func(k *kit.Manifest) bool { return !k.Time().After(at) })

@@ -22,7 +22,8 @@ import (
 )
 
 // secondarySites returns the sites of further etcds beside main. Each is made once.
-func (n *Node) secondarySites(main *cluster.Site) func(context.Context, cluster.Secondary) (*cluster.Site, error) {
+func (n *Node) secondarySites(main *cluster.Site,
+) func(context.Context, cluster.Secondary) (*cluster.Site, error) {
 	made := map[[2]string]*cluster.Site{}
 	return func(ctx context.Context, of cluster.Secondary) (site *cluster.Site, err error) {
 		key := [2]string{of.Etcd, of.Cluster}
@@ -33,7 +34,8 @@ func (n *Node) secondarySites(main *cluster.Site) func(context.Context, cluster.
 	}
 }
 
-func (n *Node) secondarySite(ctx context.Context, main *cluster.Site, of cluster.Secondary) (*cluster.Site, error) {
+func (n *Node) secondarySite(ctx context.Context, main *cluster.Site, of cluster.Secondary,
+) (*cluster.Site, error) {
 	e, err := main.Machine.Etcd(of.Etcd)
 	if err != nil {
 		return nil, err

@@ -50,8 +50,8 @@ func (s Surplus) Save() hint.Text {
 	return hint.F("save them first: {steward restore survivor --from %s --to survivor.db}", s.Dir)
 }
 
-// FindSurplus compares this machine's etcd, which may be nil, with the cluster of a survey. Only a directory with
-// that cluster's ID can prove a loss. An etcd that answers is compared by package sides.
+// FindSurplus compares this machine's etcd, which may be nil, with the cluster of a survey. Only a directory
+// with that cluster's ID can prove a loss. An etcd that answers is compared by package sides.
 func FindSurplus(ctx context.Context, m *host.Machine, e *host.Workload, access probe.Access, v *probe.View,
 ) Surplus {
 	none := Surplus{Status: fact.Found(false)}
@@ -74,7 +74,8 @@ func FindSurplus(ctx context.Context, m *host.Machine, e *host.Workload, access 
 
 var errNoQuorum = errors.New("no member with a quorum answers")
 
-// SurplusOf is FindSurplus for a directory that is known to be of the surveyed cluster, and whose etcd is stopped.
+// SurplusOf is FindSurplus for a directory that is known to be of the surveyed cluster, and whose etcd is
+// stopped.
 func SurplusOf(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) Surplus {
 	speakers := probe.SidesOf(v).Sides[0]
 	i := slices.IndexFunc(speakers, func(a *probe.Answer) bool { return a.Quorum })
@@ -165,7 +166,8 @@ func (d stoppedDirectory) exceeds(ctx context.Context, conn *probe.Conn) (string
 	return "", ctx.Err() // the end of the time also ends the reading of the directory
 }
 
-// clusterLacks reports whether a cluster certainly never had a write. It may have outgrown its revision since.
+// clusterLacks reports whether a cluster certainly never had a write. It may have outgrown its revision
+// since.
 func clusterLacks(ctx context.Context, keys pb.KVClient, write *mvccpb.KeyValue) (bool, error) {
 	then, err := keys.Range(ctx, &pb.RangeRequest{
 		Key: write.Key, Revision: write.ModRevision, KeysOnly: true,

@@ -39,8 +39,8 @@ type FilePosition struct {
 	IsGuess  bool
 }
 
-// OrderFiles takes files in the order of their dates, oldest first, and moves those whose dates are guesses to the
-// places of their revisions. The files of a cluster exchange places only with each other.
+// OrderFiles takes files in the order of their dates, oldest first, and moves those whose dates are guesses
+// to the places of their revisions. The files of a cluster exchange places only with each other.
 func OrderFiles[File any](files []File, positionOf func(File) FilePosition) {
 	places := map[string][]int{}
 	for i, f := range files {

@@ -9,7 +9,8 @@ import (
 // ForkKeptFor is how long a fork stays after its snapshot, whatever the retention policy says.
 const ForkKeptFor = 30 * 24 * time.Hour
 
-// forkMark is the upper half of the invented cluster IDs. Two bytes stand for the parent, and two for the fork.
+// forkMark is the upper half of the invented cluster IDs. Two bytes stand for the parent, and two for the
+// fork.
 const forkMark ClusterID = 0xf04c0000
 
 // ForkTimeline returns the timeline of the fork that begins with a segment.

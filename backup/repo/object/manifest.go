@@ -106,7 +106,8 @@ type ClusterMember struct {
 // maxClusterMembers bounds the list: etcd itself is not meant for more than seven voters.
 const maxClusterMembers = 64
 
-// DataObject is the stored data object: age(zstd frames) of the snapshot with its trailer, or the frames alone.
+// DataObject is the stored data object: age(zstd frames) of the snapshot with its trailer, or the frames
+// alone.
 type DataObject struct {
 	// Key is relative to the repository.
 	Key    string `json:"key"`

@@ -187,8 +187,8 @@ func ProofOf(s Segment) (SegmentProof, bool) {
 }
 
 const (
-	// indexDirectory sorts before the days of the log. Daemons keep listing what follows the newest segment, and
-	// would otherwise download the names of all indexes each time.
+	// indexDirectory sorts before the days of the log. Daemons keep listing what follows the newest segment,
+	// and would otherwise download the names of all indexes each time.
 	indexDirectory       = "/changes/0-index/"
 	indexEnding          = ".idx.zst"
 	indexedSegmentEnding = ".chg.zst"

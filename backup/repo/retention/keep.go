@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// keepPrefix matches two patterns of the released policies: masters write and read coordination/*, and only
-	// janitors delete */snapshots/*. Released programs expect any kind of document below coordination/.
+	// keepPrefix matches two patterns of the released policies: masters write and read coordination/*, and
+	// only janitors delete */snapshots/*. Released programs expect any kind of document below coordination/.
 	keepPrefix     = object.CoordinationPrefix + "snapshots/"
 	keepTimeLayout = "20060102T150405Z"
 )
@@ -143,7 +143,8 @@ func (all Keeps) Delete(ctx context.Context, d *object.Documents) error {
 }
 
 // ReleaseKeeps ends the keeps of a backup, whoever signed them, and reports whether it had any.
-func ReleaseKeeps(ctx context.Context, d *object.Documents, id object.SnapshotID, now time.Time) (bool, error) {
+func ReleaseKeeps(ctx context.Context, d *object.Documents, id object.SnapshotID, now time.Time,
+) (bool, error) {
 	all, err := ListKeeps(ctx, d, id)
 	if all = slices.DeleteFunc(all, func(k Keep) bool { return !k.Until.After(now) }); len(all) == 0 {
 		return false, err
@@ -176,8 +177,8 @@ type keepNote struct {
 	Note string `json:"note"`
 }
 
-// KeepsInForce returns one keep for each backup that is kept now, the newest backup first. It has the end of the
-// backup's longest keep, and the newest note.
+// KeepsInForce returns one keep for each backup that is kept now, the newest backup first. It has the end of
+// the backup's longest keep, and the newest note.
 func KeepsInForce(ctx context.Context, d *object.Documents, now time.Time) (kept []Keep, _ error) {
 	all, err := ListKeeps(ctx, d, "")
 	for _, k := range slices.Backward(all) {
@@ -202,7 +203,8 @@ func KeepsInForce(ctx context.Context, d *object.Documents, now time.Time) (kept
 func (k Keep) readNote(ctx context.Context, d *object.Documents) (text string, doc []byte) {
 	var n keepNote
 	doc, err := d.Read(ctx, k.key)
-	if err != nil || object.Unseal(keepKind, keepFormat, doc, &n) != nil || utf8.RuneCountInString(n.Note) > KeepNoteMax {
+	if err != nil || object.Unseal(keepKind, keepFormat, doc, &n) != nil ||
+		utf8.RuneCountInString(n.Note) > KeepNoteMax {
 		return "", nil
 	}
 	judge := &object.Documents{Cluster: d.Cluster, Trust: &trust.Policy{Ring: new(trust.Ring)}}
@@ -254,8 +256,8 @@ func (k Keep) copyTo(ctx context.Context, from, to *object.Documents, resign boo
 // untilReleased marks the keep of a file whose date is a guess.
 var untilReleased = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// isOfGuess reports whether KeepGuesses has stored the keep. This release ignores it: it judges the date itself,
-// which a later import can correct.
+// isOfGuess reports whether KeepGuesses has stored the keep. This release ignores it: it judges the date
+// itself, which a later import can correct.
 func (k Keep) isOfGuess() bool { return k.Until.Equal(untilReleased) }
 
 // KeepGuesses keeps imported files from the prunes of releases up to 0.7, which take a guess for a date.

@@ -54,7 +54,8 @@ func TestWritesNeverShortenKeep(t *testing.T) {
 		writers := []*object.Documents{d, as(d, m2.Policy()), as(d, repotest.NewHost(t, "x").Policy())}
 		var want time.Time
 		for range 8 {
-			k, by := Keep{ID: id, At: keepNow, Until: keepNow.AddDate(0, 0, 1+random.IntN(400))}, random.IntN(3)
+			k, by := Keep{ID: id, At: keepNow, Until: keepNow.AddDate(0, 0, 1+random.IntN(400))},
+				random.IntN(3)
 			if put(t, writers[by], k); by < 2 && k.Until.After(want) {
 				want = k.Until
 			}

@@ -207,7 +207,8 @@ func RemovalObstacle(err error) string {
 
 // mayRemove checks the current state. In a bucket with versions, the deletion of a locked object succeeds but
 // only hides it, so the locks in the manifest and of the object are checked first.
-func (ps PrunePlans) mayRemove(ctx context.Context, rm Removal, o ExecuteOptions, res *Removed) (bool, error) {
+func (ps PrunePlans) mayRemove(ctx context.Context, rm Removal, o ExecuteOptions, res *Removed,
+) (bool, error) {
 	e := repo.Entry{Timeline: rm.Timeline, Revision: rm.Revision, ID: rm.ID}
 	m, err := repo.ReadManifest(ctx, ps.repo, e)
 	switch {
@@ -286,10 +287,11 @@ const planAge = 30 * 24 * time.Hour
 
 // Expire removes old finished plans, unless the store forbids that.
 func (ps PrunePlans) Expire(ctx context.Context, now time.Time) error {
-	finished, err := object.ListNamed(ctx, ps.docs, prunedPrefix, func(key string) (object.SnapshotID, error) {
-		return object.ParseDocumentKey(key, prunedPrefix, object.ParseSnapshotID,
-			func(id object.SnapshotID) string { return prunedKey(string(id)) })
-	})
+	finished, err := object.ListNamed(ctx, ps.docs, prunedPrefix,
+		func(key string) (object.SnapshotID, error) {
+			return object.ParseDocumentKey(key, prunedPrefix, object.ParseSnapshotID,
+				func(id object.SnapshotID) string { return prunedKey(string(id)) })
+		})
 	if err != nil {
 		return err
 	}

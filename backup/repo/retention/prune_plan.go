@@ -367,7 +367,8 @@ const removeWorkers = 16
 
 // removeSegments removes a plan's segments. Each removal is a single step, so an interrupted prune leaves
 // nothing to finish.
-func (ps PrunePlans) removeSegments(ctx context.Context, p *PrunePlan, o ExecuteOptions) (SegmentsRemoved, error) {
+func (ps PrunePlans) removeSegments(ctx context.Context, p *PrunePlan, o ExecuteOptions,
+) (SegmentsRemoved, error) {
 	var out SegmentsRemoved
 	for _, rm := range p.Segments { // oldest first
 		all, err := ps.removeKeys(ctx, rm.Keys, o)

@@ -344,7 +344,8 @@ func TestExecuteLocked(t *testing.T) {
 		}
 	}
 	// The store decides, also if this clock is wrong.
-	got, err = PrunePlansOf(p.r).Execute(t.Context(), p.plan, ExecuteOptions{Now: time.Now().Add(80 * time.Hour)})
+	got, err = PrunePlansOf(p.r).Execute(t.Context(), p.plan,
+		ExecuteOptions{Now: time.Now().Add(80 * time.Hour)})
 	if err != nil || len(got.Left) != 2 || got.Left[0].LockedUntil.IsZero() {
 		t.Fatalf("%+v, %v; want 2 left", got, err)
 	}

@@ -364,8 +364,10 @@ func (c *Config) checkDaemon() Problems {
 		if cl.ambiguous != nil && (cl.Secondary == "" || cl.Snapshot.Schedule != input.ScheduleNever) {
 			k.reject(cl.at, "%v: set the endpoints, or give the cluster the name of its etcd", cl.ambiguous)
 		}
-		writes = writes || cl.Snapshot.Schedule != input.ScheduleNever || cl.Snapshot.Compact != input.ScheduleNever
-		work = work || cl.Prune.Schedule != input.ScheduleNever || cl.Verify.Schedule != input.ScheduleNever ||
+		writes = writes || cl.Snapshot.Schedule != input.ScheduleNever ||
+			cl.Snapshot.Compact != input.ScheduleNever
+		work = work || cl.Prune.Schedule != input.ScheduleNever ||
+			cl.Verify.Schedule != input.ScheduleNever ||
 			cl.Verify.Deep != input.ScheduleNever || cl.Drill.Schedule != input.ScheduleNever || cl.Standby.Dir != ""
 	}
 	for _, cp := range c.Copies {

@@ -180,8 +180,8 @@ func TestDetection(t *testing.T) {
 	}
 }
 
-// TestDaemonClusters: the daemon's own certificate is found through steward.yaml, and an invalid file does not
-// hide etcd's.
+// TestDaemonClusters: the daemon's own certificate is found through steward.yaml, and an invalid file does
+// not hide etcd's.
 func TestDaemonClusters(t *testing.T) {
 	const valid = `clusters: [{name: a, endpoints: ["https://a:1"], tls: {ca: /d/ca, cert: /d/c, key: /d/k}}]`
 	for text, want := range map[string]string{

@@ -285,7 +285,8 @@ var recorderStates = map[recorder.State]string{
 
 // signalKinds are shown from the start, like recorder.GapReasons, so that the first one is an increase.
 var signalKinds = []recorder.SignalKind{
-	recorder.SignalFirst, recorder.SignalGap, recorder.SignalAuth, recorder.SignalSuspect, recorder.SignalUnproven,
+	recorder.SignalFirst, recorder.SignalGap, recorder.SignalAuth, recorder.SignalSuspect,
+	recorder.SignalUnproven,
 	recorder.SignalEnded, recorder.SignalDamaged,
 }
 

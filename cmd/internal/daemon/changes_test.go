@@ -40,7 +40,9 @@ func TestChangesNotReady(t *testing.T) {
 	status := func(s recorder.Status) func(*changesState) {
 		return func(c *changesState) { c.attach(func() recorder.Status { return s }, nil) }
 	}
-	recording := recorder.Status{State: recorder.Recording, Through: 7, ThroughTime: now.Add(-5 * time.Second)}
+	recording := recorder.Status{
+		State: recorder.Recording, Through: 7, ThroughTime: now.Add(-5 * time.Second),
+	}
 	for _, c := range []struct {
 		name   string
 		change func(*changesState)

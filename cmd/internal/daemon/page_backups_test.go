@@ -36,7 +36,9 @@ func TestPageImportedFile(t *testing.T) {
 		history := func() *timeline.History {
 			return forge.Must(timeline.ReadHistory(ctx, r, forge.Must(r.Catalog(ctx))))
 		}
-		file := timeline.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: timeline.RankSetAside}
+		file := timeline.Import{
+			ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: timeline.RankSetAside,
+		}
 		if err := errors.Join(history().NoteImport(ctx, file), r.PutData(ctx, m, repotest.Source(data)),
 			r.PutManifest(ctx, m)); err != nil {
 			t.Fatal(err)

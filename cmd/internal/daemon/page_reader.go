@@ -255,7 +255,8 @@ func (r *fleetReader) readRows(loop context.Context) ([]checkup.FleetRow, error)
 
 func pageFleetRow(r checkup.FleetRow) page.FleetRow {
 	levels := map[checkup.FleetState]page.Level{
-		checkup.FleetCritical: page.Critical, checkup.FleetUnknown: page.Warning, checkup.FleetWarning: page.Warning,
+		checkup.FleetCritical: page.Critical, checkup.FleetUnknown: page.Warning,
+		checkup.FleetWarning:  page.Warning,
 		checkup.FleetUnpinned: page.Info, checkup.FleetOK: page.Good,
 	}
 	out := page.FleetRow{

@@ -8,7 +8,8 @@ const (
 	TraitOfBackups Trait = 1 << iota
 	// TraitOfStandby is known only to the machine that has the standby.
 	TraitOfStandby
-	// TraitPerHost is about the files of one machine, unless it names a member. Each host sends its own message.
+	// TraitPerHost is about the files of one machine, unless it names a member. Each host sends its own
+	// message.
 	TraitPerHost
 	// TraitPublished is about backups, and still stored for `steward fleet`: it needs a master's configuration or
 	// disks. A reader of the store finds the others itself, and sooner. A survey's findings are all stored.
@@ -22,7 +23,8 @@ const (
 	// TraitRecoverable is repaired or ruled out by `steward recover`, even if its advice names no command. Its
 	// alert's runbook names that command too.
 	TraitRecoverable
-	// TraitCriticalAlert is only a warning at first, but raises a critical alert, and so sends a critical message.
+	// TraitCriticalAlert is only a warning at first, but raises a critical alert, and so sends a critical
+	// message.
 	TraitCriticalAlert
 )
 

@@ -134,7 +134,8 @@ func (j *judge) stuck() {
 		a := &j.View.Answers[i]
 		f := draft{Text: "runs, but applies nothing: its disk probably hangs", Confidence: Likely, Next: stopStuck}
 		switch {
-		case a.Err == nil && a.ClusterID == j.agreed.ClusterID && j.sides.StateOf(a.MemberID) == probe.MemberStuck:
+		case a.Err == nil && a.ClusterID == j.agreed.ClusterID &&
+			j.sides.StateOf(a.MemberID) == probe.MemberStuck:
 			f.Evidence = fmt.Sprintf("it stays at entry %d of term %d, and the others are further", a.Applied, a.Term)
 			j.add(Warning, "member-stuck", a.MemberID, f)
 		case j.hangs(a):

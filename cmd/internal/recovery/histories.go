@@ -197,7 +197,9 @@ func (s *scene) isReplaced(d Disk) bool {
 }
 
 func (d Disk) data() timeline.ClusterData {
-	return timeline.ClusterData{Cluster: d.Cluster, Revision: d.Revision, Founded: d.Founded, Written: d.Written}
+	return timeline.ClusterData{
+		Cluster: d.Cluster, Revision: d.Revision, Founded: d.Founded, Written: d.Written,
+	}
 }
 
 func (side Side) data() timeline.ClusterData {

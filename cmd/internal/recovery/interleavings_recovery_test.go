@@ -189,7 +189,9 @@ func (s *deployment) lookAtStore(p *Pod, blind blindness) {
 	}}
 	for c := range int8(maxClusters + 1) {
 		if c != latest && s.stored&(1<<c) != 0 {
-			verdict := timeline.ClusterVerdict{Relation: timeline.RelationReplaced, Successor: p.Store.Cluster}
+			verdict := timeline.ClusterVerdict{
+				Relation: timeline.RelationReplaced, Successor: p.Store.Cluster,
+			}
 			p.Store.Clusters = append(p.Store.Clusters,
 				timeline.StoredCluster{ID: clusterID(c), ClusterVerdict: verdict, Revision: int64(c) * 1e9})
 		}

@@ -130,7 +130,9 @@ func (w *world) store() Store {
 	}
 	for _, id := range w.replaced {
 		verdict := timeline.ClusterVerdict{Relation: timeline.RelationReplaced, Successor: w.cluster}
-		s.Clusters = append(s.Clusters, timeline.StoredCluster{ID: id, ClusterVerdict: verdict, Revision: 500})
+		s.Clusters = append(s.Clusters, timeline.StoredCluster{
+			ID: id, ClusterVerdict: verdict, Revision: 500,
+		})
 	}
 	return s
 }

@@ -1,8 +1,8 @@
 // Package memstore is the simulation's store: a bucket in memory, whose faults come from a seed.
 //
 // It fails as the S3 store does behind a storetest.Transport. Each attempt of a request can have one of
-// storetest.AllFaults, and the caller sees an error once the attempts are used up. Only the simulation may use it;
-// other tests use real stores.
+// storetest.AllFaults, and the caller sees an error once the attempts are used up. Only the simulation may
+// use it; other tests use real stores.
 package memstore
 
 import (

@@ -8,7 +8,8 @@ import (
 // CertFiles are a certificate, its key, and the bundle that their holder trusts.
 type CertFiles struct{ Cert, Key, CA string }
 
-// A CertConvention has the paths that an installer uses on one machine. Server and Peer can be the same files.
+// A CertConvention has the paths that an installer uses on one machine. Server and Peer can be the same
+// files.
 type CertConvention struct {
 	Name                           string
 	Server, Peer, Admin, APIServer CertFiles
@@ -23,7 +24,10 @@ const (
 
 // CertConventions returns every convention for a node's name.
 func CertConventions(node string) []CertConvention {
-	return []CertConvention{KubeadmCerts(KubeadmCertDir), KubesprayCerts(node), KOpsCerts(), KubeAWSCerts(), PlainCerts(PlainCertDir)}
+	return []CertConvention{
+		KubeadmCerts(KubeadmCertDir), KubesprayCerts(node), KOpsCerts(), KubeAWSCerts(),
+		PlainCerts(PlainCertDir),
+	}
 }
 
 // KubeadmCerts returns kubeadm's names for a directory such as [KubeadmCertDir].
@@ -65,8 +69,8 @@ func KubeAWSCerts() CertConvention {
 	}
 }
 
-// PlainCerts returns the names for an etcd without an installer. The API server's files are not in the directory,
-// which often only etcd's user can enter.
+// PlainCerts returns the names for an etcd without an installer. The API server's files are not in the
+// directory, which often only etcd's user can enter.
 func PlainCerts(dir string) CertConvention {
 	c := KubeadmCerts(dir)
 	c.Name, c.Admin = "plain", crtFiles(dir, "client", c.Server.CA)

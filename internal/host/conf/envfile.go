@@ -5,7 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// EnvAssignment is a variable of an environment file, with its position from the name to the end of the value.
+// EnvAssignment is a variable of an environment file, with its position from the name to the end of the
+// value.
 type EnvAssignment struct {
 	Name, Value string
 	Start, End  int

@@ -69,8 +69,8 @@ func FromScript(file string, words []string) []Argument {
 	return all
 }
 
-// VitalSettings are the settings that identify an etcd, and by which it is reached and changed. Their defaults are
-// not taken for granted.
+// VitalSettings are the settings that identify an etcd, and by which it is reached and changed. Their
+// defaults are not taken for granted.
 var VitalSettings = []string{
 	"name", "data-dir", "wal-dir", "listen-client-urls", "advertise-client-urls", "listen-peer-urls",
 	"initial-advertise-peer-urls", "initial-cluster",

@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// ReadEtcdYAML reads etcd's YAML file. Like etcd, it follows aliases, and ignores a setting that is not at its
-// [YAMLPath].
+// ReadEtcdYAML reads etcd's YAML file. Like etcd, it follows aliases, and ignores a setting that is not at
+// its [YAMLPath].
 func ReadEtcdYAML(text []byte, source string) (Settings, error) {
 	d, err := ParseYAML(text)
 	if err != nil {

@@ -379,9 +379,10 @@ type UnitArgument struct {
 	Part *UnitWord
 }
 
-// ExpandArguments expands variables in a command line's words: ${A} anywhere, and $A as a separate word, which is
-// split. With the prefix ":" nothing is expanded.
-func ExpandArguments(words []UnitWord, env map[string]string, s Specifiers, expand bool) ([]UnitArgument, error) {
+// ExpandArguments expands variables in a command line's words: ${A} anywhere, and $A as a separate word,
+// which is split. With the prefix ":" nothing is expanded.
+func ExpandArguments(words []UnitWord, env map[string]string, s Specifiers, expand bool,
+) ([]UnitArgument, error) {
 	var args []UnitArgument
 	for _, w := range words {
 		text, err := s.Expand(w.Text)

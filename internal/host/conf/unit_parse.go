@@ -119,10 +119,12 @@ type UnitWord struct {
 // ErrQuotes is returned for a value with unbalanced quotes, which systemd ignores.
 var ErrQuotes = errors.New("unbalanced quotes")
 
-// UnitWords splits a value as systemd does for ExecStart=: at white space, with quotes anywhere and C's escapes.
+// UnitWords splits a value as systemd does for ExecStart=: at white space, with quotes anywhere and C's
+// escapes.
 func UnitWords(value string) ([]UnitWord, error) { return splitWords(value, unescape) }
 
-// splitWords splits a value with a given function for escapes. With an error, it also returns the words before it.
+// splitWords splits a value with a given function for escapes. With an error, it also returns the words
+// before it.
 func splitWords(value string, escape func(*strings.Builder, string) (int, bool)) ([]UnitWord, error) {
 	var words []UnitWord
 	for i := 0; ; {

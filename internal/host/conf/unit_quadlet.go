@@ -44,8 +44,8 @@ func quadlets(t Tree) map[string]string {
 	return all
 }
 
-// generatedServices returns the units that a generator makes from other files, with those files: podman's containers,
-// and init scripts named after etcd.
+// generatedServices returns the units that a generator makes from other files, with those files: podman's
+// containers, and init scripts named after etcd.
 func generatedServices(t Tree) map[string]string {
 	units := map[string]string{}
 	for name, file := range quadlets(t) {

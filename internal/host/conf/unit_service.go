@@ -64,8 +64,8 @@ func Services(t Tree) []string {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// LoadService reads a service and its drop-ins. The error is that of an unreadable file, or fs.ErrNotExist if the
-// service has none.
+// LoadService reads a service and its drop-ins. The error is that of an unreadable file, or fs.ErrNotExist if
+// the service has none.
 func LoadService(t Tree, name string) (*Service, error) { return (&UnitIndex{tree: t}).Load(name) }
 
 // Load returns the same as the function of that name.
@@ -183,8 +183,9 @@ func dropInDirs(name string) []string {
 // Files returns the files that define the service, by increasing precedence.
 func (s *Service) Files() []string { return append([]string{s.Path}, s.DropIns...) }
 
-// An UnitIndex reads all services of a machine with few system calls. The files of one service can be in dozens
-// of places, of which hardly any exist. An UnitIndex does not notice later changes, so it serves one pass.
+// An UnitIndex reads all services of a machine with few system calls. The files of one service can be in
+// dozens of places, of which hardly any exist. An UnitIndex does not notice later changes, so it serves one
+// pass.
 type UnitIndex struct {
 	tree Tree
 	// names has the sorted entries of each of UnitDirs that is missing or could be listed.

@@ -31,7 +31,8 @@ func TestParseUnit(t *testing.T) {
 	}
 }
 
-// TestParseUnitAgrees: on what go-systemd's parser accepts and where nothing is continued, both read the same.
+// TestParseUnitAgrees: on what go-systemd's parser accepts and where nothing is continued, both read the
+// same.
 func TestParseUnitAgrees(t *testing.T) {
 	text := "[Unit]\nDescription=a b\n#x\nAfter=network.target\n\n[Service]\nExecStart=/bin/a 'b c' " +
 		"--d=\"e\"\nExecStart=\nEnvironment=A=b\n[Install]\nWantedBy=multi-user.target\n"

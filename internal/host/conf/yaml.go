@@ -64,8 +64,8 @@ func YAMLText(n *yaml.Node) string {
 	return ""
 }
 
-// DecodeYAML is yaml.Unmarshal with the kubelet's rule for a repeated key: the last one counts, as in [YAMLField]. In
-// JSON it stays an error, since the kubelet merges the values there.
+// DecodeYAML is yaml.Unmarshal with the kubelet's rule for a repeated key: the last one counts, as in
+// [YAMLField]. In JSON it stays an error, since the kubelet merges the values there.
 func DecodeYAML[T any](text []byte, into *T) error {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(text, &doc); err != nil {
@@ -110,8 +110,8 @@ const (
 // maxNodes bounds a document whose aliases are replaced. Each nodeBytes of a value count as another node.
 const maxNodes, nodeBytes = 100_000, 64
 
-// PlainYAML returns a copy in which aliases and merge keys are replaced by what they refer to. No key of the copy
-// is repeated.
+// PlainYAML returns a copy in which aliases and merge keys are replaced by what they refer to. No key of the
+// copy is repeated.
 func PlainYAML(n *yaml.Node, p MergePrecedence) (*yaml.Node, error) {
 	return (&aliasExpander{p, maxNodes}).copyNode(n)
 }

@@ -16,8 +16,8 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// A YAMLDocument takes one edit. It changes the nodes, and returns the edited text if that still means the same.
-// Otherwise, as for a value of several lines, it writes the whole document from the nodes.
+// A YAMLDocument takes one edit. It changes the nodes, and returns the edited text if that still means the
+// same. Otherwise, as for a value of several lines, it writes the whole document from the nodes.
 type YAMLDocument struct {
 	// Root is the mapping that the document consists of. It has no keys if the document is empty.
 	Root *yaml.Node
@@ -134,8 +134,8 @@ func (d *YAMLDocument) result(text []byte) ([]byte, error) {
 	return d.encode()
 }
 
-// respellNode avoids two bugs of the encoder. In a folded scalar it adds an empty line before each indented line,
-// which cuts a shell command in two. Between braces it writes an omitted value as an empty string.
+// respellNode avoids two bugs of the encoder. In a folded scalar it adds an empty line before each indented
+// line, which cuts a shell command in two. Between braces it writes an omitted value as an empty string.
 func respellNode(n *yaml.Node) {
 	if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 || strings.Contains(n.Value, "\n") {
 		n.Style = n.Style&yaml.TaggedStyle | yaml.DoubleQuotedStyle

@@ -25,9 +25,9 @@ type completion struct {
 	settings map[string]string
 }
 
-// CompleteSettings adds missing settings of a new member: those shared with another member (like, or nil), its data
-// directory, and if its URLs need TLS, the certificates installed on this machine. e is the existing workload
-// for it, or nil.
+// CompleteSettings adds missing settings of a new member: those shared with another member (like, or nil),
+// its data directory, and if its URLs need TLS, the certificates installed on this machine. e is the existing
+// workload for it, or nil.
 func CompleteSettings(m *host.Machine, e *host.Workload, kind host.Kind, like *Template,
 	settings map[string]string,
 ) error {

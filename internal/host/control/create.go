@@ -18,9 +18,11 @@ import (
 	"etcd-steward/internal/host/conf"
 )
 
-// CreateEtcd writes what runs an etcd in a slot, but does not start it: a static pod is held, a unit not enabled.
-// It adds missing settings as CompleteSettings does. Calling it again with the same tag returns the same edits.
-func CreateEtcd(m *host.Machine, s Slot, settings map[string]string, tag string) (*host.Workload, []Edit, error) {
+// CreateEtcd writes what runs an etcd in a slot, but does not start it: a static pod is held, a unit not
+// enabled. It adds missing settings as CompleteSettings does. Calling it again with the same tag returns the
+// same edits.
+func CreateEtcd(m *host.Machine, s Slot, settings map[string]string, tag string,
+) (*host.Workload, []Edit, error) {
 	if err := m.Refuse(host.Add); err != nil {
 		return nil, nil, err
 	}
@@ -127,8 +129,10 @@ func newUser(m *host.Machine, settings map[string]string) string {
 	return ""
 }
 
-// PreviewEtcd returns the etcd that Configure or CreateEtcd would make with these settings. e is nil for a new one.
-func PreviewEtcd(m *host.Machine, e *host.Workload, s Slot, settings map[string]string) (*host.Workload, error) {
+// PreviewEtcd returns the etcd that Configure or CreateEtcd would make with these settings. e is nil for a
+// new one.
+func PreviewEtcd(m *host.Machine, e *host.Workload, s Slot, settings map[string]string,
+) (*host.Workload, error) {
 	out := &host.Workload{Settings: conf.Settings{}}
 	switch {
 	case e != nil:

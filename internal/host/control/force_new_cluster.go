@@ -31,8 +31,8 @@ func forceFiles(w *host.Workload) (dropIn, config string) {
 	return name + ".conf", name + ".yaml"
 }
 
-// ForceNewCluster sets force-new-cluster for the next start of an etcd that is held, until UndoForceNewCluster. If the flag was
-// left in the configuration, it is removed there for good. w is updated.
+// ForceNewCluster sets force-new-cluster for the next start of an etcd that is held, until
+// UndoForceNewCluster. If the flag was left in the configuration, it is removed there for good. w is updated.
 //
 // A unit gets a drop-in. Static pods and containers are changed by Configure. Their flag outlives a reboot,
 // so they also get another client port: an etcd without clients has no writes that a second start could lose.
@@ -107,7 +107,8 @@ func onFreePort(ctx context.Context, urls []string) (string, error) {
 	return strings.Join(moved, ","), errors.Join(err, l.Close())
 }
 
-// UndoForceNewCluster undoes ForceNewCluster, also one that was interrupted. w is updated. Systemd needs Control.Reload.
+// UndoForceNewCluster undoes ForceNewCluster, also one that was interrupted. w is updated. Systemd needs
+// Control.Reload.
 func UndoForceNewCluster(m *host.Machine, w *host.Workload, tag string) error {
 	if w.Kind == host.Unit {
 		dropIn, config := forceFiles(w)

@@ -139,8 +139,8 @@ func (t *Template) pki(hostname, member string) []PKI {
 	return slices.Compact([]PKI{own, k})
 }
 
-// ErrNoPKI is returned by [CompleteSettings] if certificates are missing. The settings then name their likeliest
-// paths.
+// ErrNoPKI is returned by [CompleteSettings] if certificates are missing. The settings then name their
+// likeliest paths.
 var ErrNoPKI = errors.New("this machine has no certificates for the new member")
 
 // explainNoPKI returns which certificates are missing, for which names they must be valid, and where they go.

@@ -30,8 +30,9 @@ type Program struct {
 	Own     []string // arguments with which steward runs its built-in etcd; nil for a stock etcd
 }
 
-// FindProgram returns the first program that can read the log of an etcd of this version: one of the same minor
-// version, or of the next one. Others crash or refuse. own is the command of the built-in one, and is last.
+// FindProgram returns the first program that can read the log of an etcd of this version: one of the same
+// minor version, or of the next one. Others crash or refuse. own is the command of the built-in one, and is
+// last.
 func FindProgram(ctx context.Context, paths, own []string, version string) (Program, error) {
 	want, err := semver.NewVersion(version)
 	if err != nil || want.LessThan(semver.Version{Major: 3, Minor: 4}) {
@@ -71,8 +72,8 @@ func versionFits(program, log *semver.Version) bool {
 		(program.Minor == log.Minor || program.Minor == log.Minor+1)
 }
 
-// CopyRunningProgram copies the program of the etcd that has a data directory open, also out of a container. It
-// does nothing if none has. The copy will be run, so no other user must have been able to change it.
+// CopyRunningProgram copies the program of the etcd that has a data directory open, also out of a container.
+// It does nothing if none has. The copy will be run, so no other user must have been able to change it.
 func CopyRunningProgram(dataDir, to string) error {
 	pid, err := disk.Holder(dataDir)
 	if err != nil || pid <= 0 {

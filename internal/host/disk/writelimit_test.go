@@ -21,7 +21,8 @@ func create(t *testing.T) *os.File {
 	return f
 }
 
-// TestWriteLimitShared checks that concurrent writers have one rate together, and that no limit delays nothing.
+// TestWriteLimitShared checks that concurrent writers have one rate together, and that no limit delays
+// nothing.
 func TestWriteLimitShared(t *testing.T) {
 	for rate, want := range map[int64]time.Duration{0: 0, 1 << 20: 4 * time.Second} {
 		f := create(t)
@@ -38,7 +39,8 @@ func TestWriteLimitShared(t *testing.T) {
 	}
 }
 
-// TestWriteLimitEnded checks that a wait lasts until its context ends: neither longer, nor less because of a deadline.
+// TestWriteLimitEnded checks that a wait lasts until its context ends: neither longer, nor less because of a
+// deadline.
 func TestWriteLimitEnded(t *testing.T) {
 	f := create(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -55,7 +57,8 @@ func TestWriteLimitEnded(t *testing.T) {
 // TestWrittenBack checks that the bytes do not stay in the page cache for a later burst.
 func TestWrittenBack(t *testing.T) {
 	f := create(t)
-	if _, err := LimitedWriter(WithWriteLimit(t.Context(), NewWriteLimit(1<<30)), f).Write(make([]byte, 1<<20)); err != nil {
+	if _, err := LimitedWriter(WithWriteLimit(t.Context(), NewWriteLimit(1<<30)),
+		f).Write(make([]byte, 1<<20)); err != nil {
 		t.Fatal(err)
 	}
 	var pages unix.Cachestat_t

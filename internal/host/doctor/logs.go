@@ -56,7 +56,8 @@ func ReadFile(ctx context.Context, path string, stdin io.Reader) (Log, error) {
 // ErrNotJournal is returned when a number of lines is asked of a log that is not a journal.
 var ErrNotJournal = errors.New("--lines applies to journals only; files are read whole")
 
-// ReadOwn reads the log of an etcd of this machine, wherever it is kept. lines is for journals; 0 is the default.
+// ReadOwn reads the log of an etcd of this machine, wherever it is kept. lines is for journals; 0 is the
+// default.
 func ReadOwn(ctx context.Context, m *host.Machine, etcd string, lines int) (Log, error) {
 	e, err := m.Named(etcd)
 	switch {

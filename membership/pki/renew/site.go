@@ -63,8 +63,8 @@ func (p *pair) requestTag() string {
 
 func fingerprint(c *x509.Certificate) string { return fmt.Sprintf("%.6x", sha256.Sum256(c.Raw)) }
 
-// OpenSite reads the files of the etcd of that name, or the only one. A machine without TLS gets the conventional
-// paths. say receives progress and warnings.
+// OpenSite reads the files of the etcd of that name, or the only one. A machine without TLS gets the
+// conventional paths. say receives progress and warnings.
 func OpenSite(m *host.Machine, etcd string, daemon certfile.DaemonClusters, say func(string, ...any),
 ) (s *Site, err error) {
 	s = &Site{

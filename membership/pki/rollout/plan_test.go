@@ -49,9 +49,15 @@ func planFor(t *testing.T, o membership.Origin, kind string) (*plan.Plan, error)
 // waits for the whole phase before it, and the leader restarts last.
 func TestOrder(t *testing.T) {
 	for kind, phases := range map[string][]string{
-		Enable:     {ActionSign, ActionPrepare, ActionServe, ActionSwitchClients, ActionSwitchPeers, ActionAwaitClients, ActionRequire, ActionVerify},
+		Enable: {
+			ActionSign, ActionPrepare, ActionServe, ActionSwitchClients, ActionSwitchPeers,
+			ActionAwaitClients, ActionRequire, ActionVerify,
+		},
 		RotateLeaf: {ActionSign, ActionInstall, ActionVerify},
-		RotateCA:   {ActionSign, ActionTrust, ActionConfirmTrust, ActionInstall, ActionReconnect, ActionConfirmCertificates, ActionDistrust, ActionVerify},
+		RotateCA: {
+			ActionSign, ActionTrust, ActionConfirmTrust, ActionInstall, ActionReconnect,
+			ActionConfirmCertificates, ActionDistrust, ActionVerify,
+		},
 	} {
 		for size := 1; size <= 9; size++ {
 			p, err := planFor(t, healthy(size), kind)
@@ -77,7 +83,9 @@ func checkBarriers(t *testing.T, p *plan.Plan, phases []string) {
 		}
 	}
 	for _, a := range p.Steps {
-		alone := !slices.Contains([]string{ActionRequest, ActionPrepare, ActionInventory, ActionProbe, ActionVerify}, a.Action)
+		alone := !slices.Contains([]string{
+			ActionRequest, ActionPrepare, ActionInventory, ActionProbe, ActionVerify,
+		}, a.Action)
 		for _, b := range p.Steps {
 			after, earlier := waits[[2]string{a.Name, b.Name}], slices.Index(phases, b.Action)
 			if alone && a.Name != b.Name && !after && !waits[[2]string{b.Name, a.Name}] ||

@@ -355,7 +355,8 @@ func (p *planner) settleItem(it *Item, live *object) {
 	case p.Undo && it.Action == undecided && (live.GetUID() != it.uid || p.mustMatch(it)):
 		return // its content decides
 	case it.ifMissing, it.unreadable && !it.named && (omitted != "" ||
-		converge.FateOf(it.Object, live) == converge.OperatorData || !p.Query.Selector.Matches(live.GetLabels())):
+		converge.FateOf(it.Object, live) == converge.OperatorData ||
+		!p.Query.Selector.Matches(live.GetLabels())):
 		it.decide(LeftOut, "exists, and was written after the restore point", p.Command("history", it.source))
 		it.Outcome = Exists
 	case it.Action == Blocked:

@@ -113,8 +113,8 @@ func Blocking(all []Finding) []Finding {
 	return slices.DeleteFunc(slices.Clone(all), func(f Finding) bool { return !f.State.Blocks() })
 }
 
-// SortFindings puts the worst state first. Within a state, components come before those that depend on them, and a
-// component's own findings come before the objects that wait for it.
+// SortFindings puts the worst state first. Within a state, components come before those that depend on them,
+// and a component's own findings come before the objects that wait for it.
 func SortFindings(all []Finding) {
 	states := []State{Failed, Waiting, NotChecked, Note, MovedOn, OK}
 	components := []Component{

@@ -19,7 +19,8 @@ const (
 	Declared Fate = iota
 	// Recreated objects are replaced by Kubernetes while their owner exists and needs them.
 	Recreated
-	// OperatorData is an operator's object whose content the operator cannot produce again, such as a password.
+	// OperatorData is an operator's object whose content the operator cannot produce again, such as a
+	// password.
 	OperatorData
 	// Operated objects are all others of an operator. They should reappear, perhaps under another name.
 	Operated

@@ -32,8 +32,8 @@ func digestOf(o *kube.Object) digest {
 	return sha256.Sum256(text)
 }
 
-// Compare makes the Tracker read the content of some keys, which is slow. They are DeletionList.Recreated of an
-// earlier reading of the same history.
+// Compare makes the Tracker read the content of some keys, which is slow. They are DeletionList.Recreated of
+// an earlier reading of the same history.
 func (t *Tracker) Compare(keys []string) {
 	t.compared = map[string]bool{}
 	for _, key := range keys {

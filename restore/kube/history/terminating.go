@@ -41,7 +41,8 @@ type OngoingDeletion struct {
 	isBound, isEphemeral bool
 }
 
-// A TerminatingFinder follows changes in their order. Its memory grows with the number of the objects that it follows.
+// A TerminatingFinder follows changes in their order. Its memory grows with the number of the objects that it
+// follows.
 type TerminatingFinder struct {
 	// Keys may be nil.
 	Keys kube.Decrypter
@@ -198,7 +199,8 @@ func (f *TerminatingFinder) ReadLog(ctx context.Context, at *point.Located, o ba
 
 // LocateBefore returns the last restore point before a deletion that is under way at another; nil if the
 // repository has none. Where the change log lacks its beginning, that is an earlier snapshot.
-func (f *TerminatingFinder) LocateBefore(ctx context.Context, d OngoingDeletion, at point.Point, o backup.ViewOptions,
+func (f *TerminatingFinder) LocateBefore(ctx context.Context, d OngoingDeletion, at point.Point,
+	o backup.ViewOptions,
 ) *point.Located {
 	if d.Before == 0 {
 		f.findBeginning(ctx, &d, at, o)
@@ -222,7 +224,9 @@ func (f *TerminatingFinder) LocateBefore(ctx context.Context, d OngoingDeletion,
 const clockSlack = time.Minute
 
 // findBeginning sets d.Before if the change log has the time in which the deletion began.
-func (f *TerminatingFinder) findBeginning(ctx context.Context, d *OngoingDeletion, at point.Point, o backup.ViewOptions) {
+func (f *TerminatingFinder) findBeginning(ctx context.Context, d *OngoingDeletion, at point.Point,
+	o backup.ViewOptions,
+) {
 	if at.Revision = revision.Revision(d.seen); d.version == 2 { // nothing is created in deletion
 		d.Before = at.Revision - 1
 		return

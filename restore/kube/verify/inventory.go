@@ -64,7 +64,8 @@ func CompareRefs(a, b kube.Ref) int {
 		cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 }
 
-// TakeInventory reads all objects. dir is the directory for temporary files. The caller must close the inventory.
+// TakeInventory reads all objects. dir is the directory for temporary files. The caller must close the
+// inventory.
 func TakeInventory(ctx context.Context, r *kube.Reader, dir string) (_ *Inventory, err error) {
 	s, err := rebuild.NewScratchDir(dir, 0)
 	if err != nil {

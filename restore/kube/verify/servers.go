@@ -41,8 +41,8 @@ const (
 	maxServers = 32
 )
 
-// EtcdReader reads a key from etcd itself. It returns the key's revision, which is 0 if it does not exist, and
-// etcd's current revision.
+// EtcdReader reads a key from etcd itself. It returns the key's revision, which is 0 if it does not exist,
+// and etcd's current revision.
 type EtcdReader func(ctx context.Context, key string) (modified, current int64, err error)
 
 // ServerOptions say which API servers are expected, and what they must serve.
@@ -213,7 +213,9 @@ func (c *ServerChecker) Ready() []*api.Client { return c.ready }
 func (c *ServerChecker) checkAll(ctx context.Context, own []string, front string) {
 	for _, address := range append(slices.Clone(own), front) {
 		if c.servers[address] == nil {
-			c.servers[address] = &server{ServerOptions: c.options, ServerStatus: ServerStatus{Address: address}}
+			c.servers[address] = &server{
+				ServerOptions: c.options, ServerStatus: ServerStatus{Address: address},
+			}
 		}
 	}
 	var wg sync.WaitGroup

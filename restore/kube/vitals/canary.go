@@ -206,10 +206,11 @@ func (s *CanarySet) create(ctx context.Context, b *bird, others []*unstructured.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
 	for _, name := range CanaryNames() {
-		u, err := s.client.Resource(b.typ, CanaryNamespace).Create(ctx, &unstructured.Unstructured{Object: fieldMap{
-			"apiVersion": b.typ.APIVersion(), "kind": b.typ.Kind, "spec": b.spec,
-			"metadata": fieldMap{"name": name, "labels": fieldMap{canaryLabel: s.run}},
-		}}, metav1.CreateOptions{FieldManager: canaryLabel})
+		u, err := s.client.Resource(b.typ, CanaryNamespace).Create(ctx,
+			&unstructured.Unstructured{Object: fieldMap{
+				"apiVersion": b.typ.APIVersion(), "kind": b.typ.Kind, "spec": b.spec,
+				"metadata": fieldMap{"name": name, "labels": fieldMap{canaryLabel: s.run}},
+			}}, metav1.CreateOptions{FieldManager: canaryLabel})
 		if err == nil {
 			b.current, b.sent = u.GetUID(), time.Now()
 		}

@@ -10,7 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// rootName is the user and the role that have every right. While authentication is on, that user has that role.
+// rootName is the user and the role that have every right. While authentication is on, that user has that
+// role.
 const rootName = "root"
 
 func (a *Applier) authIsOff() Answer {

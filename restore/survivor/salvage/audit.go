@@ -48,7 +48,8 @@ func Audit(ctx context.Context, f *dbfile.File, log Log) (AuditReport, error) {
 	values := logOrigin{log: c, previous: make([]keyAge, len(c.sorted))}
 	err = f.Records(ctx, 0, info.Revision, false, values.add)
 	r := AuditReport{Doubt: cmp.Or(values.doubt, c.doubt, db.findLostLease())}
-	r.Confirmed = c.asked.has(loggedPut{key: auditSum(db.newest.Key), value: auditSum(db.newest.Value)}) && !c.repeatsNewest
+	r.Confirmed = c.asked.has(loggedPut{key: auditSum(db.newest.Key), value: auditSum(db.newest.Value)}) &&
+		!c.repeatsNewest
 	for _, k := range c.sorted {
 		if k.compared {
 			r.Compared++

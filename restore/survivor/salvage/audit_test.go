@@ -44,7 +44,9 @@ func TestLostWrites(t *testing.T) {
 		if c.modified > 0 {
 			value := map[int64]string{5: "old", 6: "a", 7: "b"}[c.modified]
 			kv := &mvccpb.KeyValue{Key: []byte("k"), Value: []byte(value), ModRevision: c.modified}
-			db.addKey(&auditedKey{name: kv.Key, record: marshalRequest(t, kv), revision: c.modified, hasRecord: true})
+			db.addKey(&auditedKey{
+				name: kv.Key, record: marshalRequest(t, kv), revision: c.modified, hasRecord: true,
+			})
 		}
 		got, err := compareWithLog(db, func(visit func(uint64, []byte)) error {
 			for i, r := range c.log {

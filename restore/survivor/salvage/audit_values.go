@@ -17,8 +17,8 @@ const (
 	sectorBytes = 512
 )
 
-// loggedValues are all that a log has asked to put. Pages have no checksums, so only these show that a value which
-// spans several pages has lost one of them.
+// loggedValues are all that a log has asked to put. Pages have no checksums, so only these show that a value
+// which spans several pages has lost one of them.
 type loggedValues struct {
 	puts  map[loggedPut]struct{}
 	since uint64 // it has all entries after this index
@@ -101,11 +101,13 @@ func (o *logOrigin) add(r revision.Record) (more bool, _ error) {
 func (o *logOrigin) admits(kv revision.KeyValue, now, previous keyAge) bool {
 	asked, key := &o.log.asked, auditSum(kv.Key)
 	isLogged := o.anchors >= anchorsNeeded || now.modified >= o.log.logged
-	if previous.modified > 0 && asked.has(loggedPut{key: key, value: now.value, replaces: previous.modified}) {
+	if previous.modified > 0 &&
+		asked.has(loggedPut{key: key, value: now.value, replaces: previous.modified}) {
 		o.anchors++
 	}
 	kept := previous.value == now.value || previous.version != now.version-1
-	if asked.has(loggedPut{key: key, value: now.value}) || kept && asked.has(loggedPut{key: key, value: unchangedValue}) {
+	if asked.has(loggedPut{key: key, value: now.value}) || kept &&
+		asked.has(loggedPut{key: key, value: unchangedValue}) {
 		return true
 	}
 	// Echoes prove less than anchors, so the log must also have what the value was before it was torn.

@@ -65,7 +65,8 @@ type FleetRow struct {
 	Bytes   int64 `json:"bytes"`
 }
 
-// A FleetBackup is a snapshot whose manifest and data are in the store, and that no verification found damaged.
+// A FleetBackup is a snapshot whose manifest and data are in the store, and that no verification found
+// damaged.
 type FleetBackup struct {
 	ID       object.SnapshotID `json:"id"`
 	Time     time.Time         `json:"time"`
@@ -112,8 +113,9 @@ const (
 	maxFleetDirectories = 20_000
 )
 
-// ReadFleet returns a row for every cluster in a store, the worst first. It fails only if the top of the store
-// cannot be listed, or if ctx is canceled. After the deadline of ctx, the remaining clusters are FleetUnknown.
+// ReadFleet returns a row for every cluster in a store, the worst first. It fails only if the top of the
+// store cannot be listed, or if ctx is canceled. After the deadline of ctx, the remaining clusters are
+// FleetUnknown.
 func ReadFleet(ctx context.Context, o FleetOptions) ([]FleetRow, error) {
 	if _, err := o.Trust(); err != nil {
 		return nil, err
@@ -167,7 +169,8 @@ func (o *FleetOptions) readItself(ctx context.Context) []FleetRow {
 }
 
 // visitAll visits directories concurrently; done is how many were visited before.
-func (o *FleetOptions) visitAll(ctx context.Context, dirs []string, done int, descend bool) []visitedDirectory {
+func (o *FleetOptions) visitAll(ctx context.Context, dirs []string, done int, descend bool,
+) []visitedDirectory {
 	found, total := make([]visitedDirectory, len(dirs)), done+len(dirs)
 	var mu sync.Mutex
 	var wg sync.WaitGroup

@@ -24,8 +24,8 @@ const (
 	maxListingBytes   = 64 << 20
 )
 
-// fleetListing is a read-only view of one repository. It answers List and Head from a single listing, and reads
-// each document once, so the usual readers of a repository cost few requests.
+// fleetListing is a read-only view of one repository. It answers List and Head from a single listing, and
+// reads each document once, so the usual readers of a repository cost few requests.
 type fleetListing struct {
 	st      store.Store
 	parent  string       // directory of the repository, with a slash; keys are relative to it

@@ -117,8 +117,8 @@ func TestFleetMishaps(t *testing.T) {
 	}
 }
 
-// TestFleetPins checks that only pinned keys make a cluster OK, and that a cluster's list of allowed signers does
-// not vouch for another one.
+// TestFleetPins checks that only pinned keys make a cluster OK, and that a cluster's list of allowed signers
+// does not vouch for another one.
 func TestFleetPins(t *testing.T) {
 	st, m1, operator := repotest.StoreOf(t), repotest.NewHost(t, "m1"), repotest.NewHost(t, "operator")
 	listed := openAs(t, st, "a", m1)
@@ -138,7 +138,8 @@ func TestFleetPins(t *testing.T) {
 	}
 }
 
-// TestFleetUnreadable checks that clusters that fail, hang or are too large are FleetUnknown, and hide no other.
+// TestFleetUnreadable checks that clusters that fail, hang or are too large are FleetUnknown, and hide no
+// other.
 func TestFleetUnreadable(t *testing.T) {
 	st, m1 := repotest.StoreOf(t), repotest.NewHost(t, "m1")
 	for _, name := range []string{"denied", "fine", "marks", "newer", "unlisted"} {
@@ -167,7 +168,8 @@ func TestFleetUnreadable(t *testing.T) {
 	wantStates(t, readRows(t, o), "denied=unknown fine=unknown marks=unknown newer=unknown unlisted=unknown")
 }
 
-// TestFleetNested checks that repositories are found below prefixes, and that other directories are no clusters.
+// TestFleetNested checks that repositories are found below prefixes, and that other directories are no
+// clusters.
 func TestFleetNested(t *testing.T) {
 	st, dir := repotest.FileStore(t)
 	m1 := repotest.NewHost(t, "m1")

@@ -174,8 +174,8 @@ type KeyCounter struct {
 	Count func(object.Revision) (int64, bool)
 }
 
-// Search is KeyDropAmong with the member's counts since the first known one. It counts at a logarithmic number of
-// revisions, so it can miss keys that existed only briefly.
+// Search is KeyDropAmong with the member's counts since the first known one. It counts at a logarithmic
+// number of revisions, so it can miss keys that existed only briefly.
 func (m KeyCounter) Search(known []KeyCount) *KeyDrop {
 	counts, first := slices.Clone(known), m.Revision
 	for _, c := range known {

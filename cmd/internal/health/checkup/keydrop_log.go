@@ -26,9 +26,10 @@ const (
 // has the count of its last member.
 func (s *dropSearch) listLog(ctx context.Context, c *repo.Catalog, after object.Revision) error {
 	last := min(s.at.Revision, s.at.Snapshot.Database.Revision)
-	earlier, _ := changelog.PreferOldest(slices.DeleteFunc(c.SegmentsOf(s.at.Timeline), func(seg object.Segment) bool {
-		return seg.Last <= after || seg.First > last
-	}))
+	earlier, _ := changelog.PreferOldest(slices.DeleteFunc(c.SegmentsOf(s.at.Timeline),
+		func(seg object.Segment) bool {
+			return seg.Last <= after || seg.First > last
+		}))
 	if chain := s.at.Segments; len(chain) > 0 { // which may begin inside a fold of the catalog
 		earlier = slices.DeleteFunc(earlier,
 			func(seg object.Segment) bool { return seg.First >= chain[0].First })
@@ -87,7 +88,8 @@ func (s *dropSearch) between(after, last object.Revision) []object.Segment {
 
 // countUpTo returns the counts from a snapshot up to a revision, as far as they can be known. It takes them
 // from names until one has none, or until the revision tail.
-func (s *dropSearch) countUpTo(ctx context.Context, from KeyCount, to, tail object.Revision) ([]KeyCount, error) {
+func (s *dropSearch) countUpTo(ctx context.Context, from KeyCount, to, tail object.Revision,
+) ([]KeyCount, error) {
 	counts := []KeyCount{from}
 	for _, seg := range s.between(from.Revision, to) {
 		named, hasCount := namedCount(seg)

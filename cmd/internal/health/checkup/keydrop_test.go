@@ -72,7 +72,8 @@ func TestFindKeyDrop(t *testing.T) {
 	}
 }
 
-// TestKeyDropSearchProperty fills an etcd, updates keys, deletes some at once or one by one, and updates the rest.
+// TestKeyDropSearchProperty fills an etcd, updates keys, deletes some at once or one by one, and updates the
+// rest.
 func TestKeyDropSearchProperty(t *testing.T) {
 	random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	for range 2000 {

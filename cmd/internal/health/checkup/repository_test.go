@@ -120,7 +120,8 @@ func TestRead(t *testing.T) {
 			repotest.TakeBackup(s.t, s, stockTimeline, 40, time.Now().Add(9*time.Hour))
 		}},
 		{"an imported file", "30", func(s *stock) {
-			m, data := repotest.NewManifest(object.Timeline{Cluster: stockTimeline.Cluster, Cut: 2}, 5, time.Now())
+			m, data := repotest.NewManifest(object.Timeline{Cluster: stockTimeline.Cluster, Cut: 2}, 5,
+				time.Now())
 			m.Source.MemberID, m.Source.Quorum = "", false
 			s.must(s.PutData(s.t.Context(), m, repotest.Source(data)))
 			s.must(s.PutManifest(s.t.Context(), m))

@@ -43,8 +43,8 @@ func (e ContainerExit) String() string {
 	return text
 }
 
-// LastContainerExit returns the latest end in the newest pod of a workload; nil if there is none, or no runtime tells.
-// The kubelet removes all earlier containers.
+// LastContainerExit returns the latest end in the newest pod of a workload; nil if there is none, or no
+// runtime tells. The kubelet removes all earlier containers.
 func LastContainerExit(ctx context.Context, m *host.Machine, w *host.Workload) *ContainerExit {
 	logs := m.PodLogs(w)
 	if len(logs) == 0 {

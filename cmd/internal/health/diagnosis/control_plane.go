@@ -80,8 +80,10 @@ func manifestFault(m *host.Machine, name string) *recovery.Cause {
 	return nil
 }
 
-// CheckControlPlane waits for each program that is starting. etcd has served since a time. say reports a wait.
-func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, say func(string, ...any)) (all []ProgramResult) {
+// CheckControlPlane waits for each program that is starting. etcd has served since a time. say reports a
+// wait.
+func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, say func(string, ...any),
+) (all []ProgramResult) {
 	l := controlPlaneCheck{control: control.New(m), began: time.Now(), back: since, say: say}
 	for _, name := range controlPlanePrograms {
 		p := ProgramResult{Name: name, State: ProgramUnseen, Cause: &recovery.Cause{Text: "the API server does not work"}}
@@ -93,8 +95,8 @@ func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, sa
 	return all
 }
 
-// FailingProgram returns the cause of the first program that is known to fail without any wait; nil if none is. etcd
-// has served since a time.
+// FailingProgram returns the cause of the first program that is known to fail without any wait; nil if none
+// is. etcd has served since a time.
 func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *recovery.Cause {
 	l := controlPlaneCheck{control: control.New(m), began: time.Now().Add(-leastWait), back: since}
 	for _, name := range controlPlanePrograms {
@@ -118,7 +120,8 @@ func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *reco
 	return nil
 }
 
-// FailingProgramByFiles is [FailingProgram] without any connection. It sees faulty manifests and repeated crashes.
+// FailingProgramByFiles is [FailingProgram] without any connection. It sees faulty manifests and repeated
+// crashes.
 func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time) (cause *recovery.Cause) {
 	for _, name := range controlPlanePrograms {
 		cause = cmp.Or(cause, manifestFault(m, name))
@@ -129,9 +132,10 @@ func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time
 	return cause
 }
 
-// PodKeepsCrashing returns nil unless a static pod is known to keep crashing, although etcd has served since a
-// time. It opens no connection.
-func PodKeepsCrashing(ctx context.Context, m *host.Machine, w *host.Workload, since time.Time) *recovery.Cause {
+// PodKeepsCrashing returns nil unless a static pod is known to keep crashing, although etcd has served since
+// a time. It opens no connection.
+func PodKeepsCrashing(ctx context.Context, m *host.Machine, w *host.Workload, since time.Time,
+) *recovery.Cause {
 	l := controlPlaneCheck{control: control.New(m)}
 	if w.Kind != host.StaticPod || m.PodProcess(w) != 0 {
 		return nil
@@ -214,7 +218,8 @@ func (l *controlPlaneCheck) lacksKubelet(ctx context.Context) bool {
 	return !isBeginning && !l.control.Machine.KubeletRuns()
 }
 
-func (l *controlPlaneCheck) sight(ctx context.Context, w *host.Workload, before programFacts) (s programFacts) {
+func (l *controlPlaneCheck) sight(ctx context.Context, w *host.Workload, before programFacts,
+) (s programFacts) {
 	m := l.control.Machine
 	pid := m.PodProcess(w)
 	if pid > 0 {

@@ -254,7 +254,8 @@ func NewControl(m *host.Machine) *control.Control {
 	return c
 }
 
-func latestFailure(ctx context.Context, c *control.Control, e *host.Workload, since time.Time) *control.Failure {
+func latestFailure(ctx context.Context, c *control.Control, e *host.Workload, since time.Time,
+) *control.Failure {
 	s := Latest(ctx, c, e)
 	if s.Down && e.Kind == host.StaticPod {
 		if failure := kubeletFailure(ctx, c, since); failure != nil {

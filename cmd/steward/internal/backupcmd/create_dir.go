@@ -76,7 +76,8 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 		report.add(s.Call, r)
 	}
 	report.excuseMembers()
-	if err := retention.KeepGuesses(held, d.job.Repo.Documents(), report.markGuesses(d.archive)...); err != nil {
+	if err := retention.KeepGuesses(held, d.job.Repo.Documents(),
+		report.markGuesses(d.archive)...); err != nil {
 		return err
 	}
 	return report.conclude(s, len(inv.Catalog.Backups()) > 0)

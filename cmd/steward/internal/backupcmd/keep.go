@@ -186,7 +186,8 @@ func keptLine(p *term.Page, k retention.Keep) {
 }
 
 // listKept returns the kept backups that the store has, and warns of the others.
-func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog) ([]retention.Keep, error) {
+func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog,
+) ([]retention.Keep, error) {
 	kept, err := retention.KeepsInForce(ctx, r.Documents(), time.Now())
 	return slices.DeleteFunc(kept, func(k retention.Keep) bool {
 		e, _ := timeline.WithArchive(c).Find(k.ID)

@@ -165,7 +165,8 @@ func putKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cl
 		return out, err
 	}
 	out = storedKit{Store: r.Store().String(), Files: k.Files(), Missing: k.Missing}
-	out.Manifest, out.Stored, err = kit.StoreOf(r.Documents()).Put(ctx, command.Hostname(), archive, to, time.Now())
+	out.Manifest, out.Stored, err = kit.StoreOf(r.Documents()).Put(ctx, command.Hostname(), archive, to,
+		time.Now())
 	return out, err
 }
 

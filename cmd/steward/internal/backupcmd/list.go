@@ -168,7 +168,8 @@ func backupTable(p *term.Page, l *backup.Listing, h *timeline.History, now time.
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
-		verified := command.LastVerified(command.VerificationWithDrills(b, l.Drills), h.Confirmation(b.ID), now)
+		verified := command.LastVerified(command.VerificationWithDrills(b, l.Drills), h.Confirmation(b.ID),
+			now)
 		if b.Signed.State == trust.Revoked {
 			verified = "REVOKED"
 		}

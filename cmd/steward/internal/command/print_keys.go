@@ -35,8 +35,8 @@ func (f KeyFormat) Shorten(b []byte) string {
 	return fmt.Sprintf("%s... (%d bytes)", f.Escape(b[:shortKeyMax], false), len(b))
 }
 
-// EscapeBytes makes bytes safe for a terminal, reversibly: unprintable ones become \xNN. With lines, line breaks,
-// tabs and backslashes stay unchanged.
+// EscapeBytes makes bytes safe for a terminal, reversibly: unprintable ones become \xNN. With lines, line
+// breaks, tabs and backslashes stay unchanged.
 func EscapeBytes(b []byte, lines bool) string {
 	escapes := map[rune]string{'\n': `\n`, '\t': `\t`, '\r': `\r`, '\\': `\\`}
 	var out strings.Builder

@@ -240,7 +240,8 @@ func (c *Call) chooseVersions(cfg *config.Config) error {
 
 // hiddenByVersions are the errors that an overwritten or deleted object causes.
 var hiddenByVersions = []error{
-	store.NotFound, store.Damaged, object.ErrDamaged, envelope.ErrDamaged, changelog.ErrDamaged, repo.ErrNoData,
+	store.NotFound, store.Damaged, object.ErrDamaged, envelope.ErrDamaged, changelog.ErrDamaged,
+	repo.ErrNoData,
 	point.ErrNone,
 }
 

@@ -42,7 +42,8 @@ type Env struct {
 type Pace struct {
 	Members  change.Pace
 	Recently time.Duration // in the place of recovery.Recently
-	Grace    time.Duration // in the place of timeline.LiveGrace, where setup asks whether another cluster runs
+	// in the place of timeline.LiveGrace, where setup asks whether another cluster runs
+	Grace time.Duration
 }
 
 const defaultAuditLimit = 2 * time.Second

@@ -114,7 +114,8 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 }
 
 // beginChange prepares this machine, and opens the plans.
-func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, want request) (*memberChange, error) {
+func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, want request,
+) (*memberChange, error) {
 	joins := o.kit != nil && !o.noWait && !s.NoStore() && becomesMember(ctx, s, want)
 	if joins {
 		err := o.kit.restoreBeforePlan(ctx, s, want.member, o.kind.setAside)
@@ -208,7 +209,8 @@ func newMemberChange(all *plancmd.Plans, op host.Operation) (*memberChange, erro
 }
 
 // survey returns what a plan is made from.
-func (m *memberChange) survey(ctx context.Context, op host.Operation, force string) (membership.Origin, error) {
+func (m *memberChange) survey(ctx context.Context, op host.Operation, force string,
+) (membership.Origin, error) {
 	s, site, access := m.Session, m.site, m.site.Access
 	if wider, err := s.ReadAccess(); err == nil && (op == host.Add || op == host.Replace) {
 		// A new machine's etcd is down. Only the first source, its own settings, may lead to a change.

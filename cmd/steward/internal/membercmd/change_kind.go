@@ -79,7 +79,8 @@ func inferEtcd(j *plancmd.Joined) error {
 }
 
 // equipRunner prepares a runner for a change of members, whichever command executes it.
-func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *change.Site, seen *probe.View) error {
+func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *change.Site, seen *probe.View,
+) error {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
 		return err
@@ -89,7 +90,8 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *change.
 		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
 	}
 	access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
-	_, isDead := p.Step(membership.ActionConfirmDead) // one that answers may be the member whose changes were recorded
+	// one that answers may be the member whose changes were recorded
+	_, isDead := p.Step(membership.ActionConfirmDead)
 	switch {
 	case all.NoStore():
 		site.Backup = localBackup{all.Session, access, p.ID}.take

@@ -54,7 +54,9 @@ func hasCleanupOn(st *plan.Status, m plan.Machine) bool {
 func (e *earlierChange) isUntouched() bool {
 	harmless := []string{
 		membership.ActionCheckMachine, membership.ActionBackup, membership.ActionConfirmDead,
-		membership.ActionRequestCertificates, membership.ActionSignCertificates, membership.ActionInstallCertificates, // the next plan uses them
+		// the next plan uses them
+		membership.ActionRequestCertificates, membership.ActionSignCertificates,
+		membership.ActionInstallCertificates,
 	}
 	for name, st := range e.State.Steps {
 		if st.Mark != plan.Undone && !slices.Contains(harmless, name) {

@@ -23,7 +23,8 @@ const electionTime = 15 * time.Second
 
 // guardData returns the check that precedes the renaming of this machine's data. accepted says that a person
 // has given a reason for the change.
-func guardData(s *command.Session, site *change.Site, p *plan.Plan, accepted bool) func(context.Context) error {
+func guardData(s *command.Session, site *change.Site, p *plan.Plan, accepted bool,
+) func(context.Context) error {
 	warned := false
 	return func(ctx context.Context) error {
 		b, err := membership.BasisOf(*p)

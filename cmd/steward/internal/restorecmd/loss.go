@@ -48,7 +48,8 @@ func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o back
 }
 
 // laterFor prepares the reading of what a plan discards.
-func laterFor(s *command.Session, at *point.Located, o backup.ViewOptions, without []string) *keys.LaterHistory {
+func laterFor(s *command.Session, at *point.Located, o backup.ViewOptions, without []string,
+) *keys.LaterHistory {
 	return &keys.LaterHistory{
 		Repo: &keys.Repo{View: o}, At: at, Without: without, Scratch: s.SpoolDir, Patience: countPatience,
 	}

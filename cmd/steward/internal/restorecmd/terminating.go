@@ -113,7 +113,9 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
 	defer cancel()
-	all := slices.DeleteFunc(c.finder.Found(), func(d history.OngoingDeletion) bool { return !c.isNews(d.Key) })
+	all := slices.DeleteFunc(c.finder.Found(), func(d history.OngoingDeletion) bool {
+		return !c.isNews(d.Key)
+	})
 	var others []string
 	for i, d := range all {
 		if i >= deletionRows-1 && i < len(all)-1 { // the point before the oldest is before all
