@@ -8,122 +8,113 @@ linters:
       rules: # from internal/conventions, by `make lint-rules`
         rule-01:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/**"]
-          deny: [{pkg: etcd-steward/restore, desc: "a backup does not depend on how it is restored"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/backup, desc: "nothing imports a higher layer"}]
         rule-02:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/**"]
-          deny: [{pkg: etcd-steward/membership, desc: "a backup changes no member"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/membership, desc: "nothing imports a higher layer"}]
         rule-03:
           list-mode: lax
-          files: ["!$test", "${config-path}/restore/**"]
-          deny: [{pkg: etcd-steward/membership, desc: "cmd connects the two"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/restore, desc: "nothing imports a higher layer"}]
         rule-04:
           list-mode: lax
-          files: ["!$test", "${config-path}/membership/**"]
-          deny: [{pkg: etcd-steward/backup, desc: "the backup before a change is a function that cmd passes"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/cmd, desc: "nothing imports a higher layer"}]
         rule-05:
           list-mode: lax
-          files: ["!$test", "${config-path}/membership/**"]
-          deny: [{pkg: etcd-steward/restore, desc: "cmd connects the two"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/integration, desc: "nothing imports a higher layer"}]
         rule-06:
           list-mode: lax
-          files: ["!$test", "!${config-path}/cmd/**", "!${config-path}/membership/operate/**"]
-          deny: [{pkg: etcd-steward/membership/change, desc: "planning and judging execute nothing"}]
+          files: ["!$test", "${config-path}/backup/**"]
+          deny: [{pkg: etcd-steward/membership, desc: "nothing imports a higher layer"}]
         rule-07:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/**", "!${config-path}/internal/backup/**", "!${config-path}/internal/config/**"]
-          deny: [{pkg: etcd-steward/backup, desc: "internal imports no domain"}]
+          files: ["!$test", "${config-path}/backup/**"]
+          deny: [{pkg: etcd-steward/restore, desc: "nothing imports a higher layer"}]
         rule-08:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/**"]
-          deny: [{pkg: etcd-steward/restore, desc: "internal imports no domain"}]
+          files: ["!$test", "${config-path}/backup/**"]
+          deny: [{pkg: etcd-steward/cmd, desc: "nothing imports a higher layer"}]
         rule-09:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/**", "!${config-path}/internal/probe/**"]
-          deny: [{pkg: etcd-steward/membership, desc: "internal imports no domain"}]
+          files: ["!$test", "${config-path}/backup/**"]
+          deny: [{pkg: etcd-steward/integration, desc: "nothing imports a higher layer"}]
         rule-10:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/plan/**"]
-          deny: [{pkg: etcd-steward/internal/host, desc: "the engine does not know what its steps do"}]
+          files: ["!$test", "${config-path}/membership/**"]
+          deny: [{pkg: etcd-steward/restore, desc: "nothing imports a higher layer"}]
         rule-11:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/host/**"]
-          deny: [{pkg: go.etcd.io/etcd/client, desc: "detection does not connect to etcd"}]
+          files: ["!$test", "${config-path}/membership/**"]
+          deny: [{pkg: etcd-steward/cmd, desc: "nothing imports a higher layer"}]
         rule-12:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/point/**"]
-          deny: [{pkg: etcd-steward/backup/verify, desc: "a verification locates restore points"}]
+          files: ["!$test", "${config-path}/membership/**"]
+          deny: [{pkg: etcd-steward/integration, desc: "nothing imports a higher layer"}]
         rule-13:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/store/**"]
-          allow: [etcd-steward/backup/store]
-          deny: [{pkg: etcd-steward/backup, desc: "a store holds objects, not backups"}]
+          files: ["!$test", "${config-path}/restore/**"]
+          deny: [{pkg: etcd-steward/cmd, desc: "nothing imports a higher layer"}]
         rule-14:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/repo/**"]
-          deny: [{pkg: etcd-steward/backup/snapshot, desc: "a repository does not depend on how a snapshot is taken"}]
+          files: ["!$test", "${config-path}/restore/**"]
+          deny: [{pkg: etcd-steward/integration, desc: "nothing imports a higher layer"}]
         rule-15:
           list-mode: lax
-          files: ["!$test", "${config-path}/backup/dbfile/**"]
-          deny: [{pkg: etcd-steward/backup/store, desc: "a database file is read the same wherever it came from"}]
+          files: ["!$test", "${config-path}/cmd/**"]
+          deny: [{pkg: etcd-steward/integration, desc: "nothing imports a higher layer"}]
         rule-16:
-          list-mode: lax
-          files: ["!$test", "!${config-path}/cmd/**"]
-          deny: [{pkg: etcd-steward/cmd, desc: "programs are not libraries"}]
-        rule-17:
           list-mode: lax
           files: ["!$test", "${config-path}/cmd/internal/**"]
           deny: [{pkg: etcd-steward/cmd/steward, desc: "logic knows no flags or screens"}]
+        rule-17:
+          list-mode: lax
+          files: ["!$test", "${config-path}/internal/host/**"]
+          deny: [{pkg: go.etcd.io/etcd/client, desc: "detection does not connect to etcd"}]
         rule-18:
           list-mode: lax
-          files: ["!$test", "!${config-path}/integration/**"]
-          deny: [{pkg: etcd-steward/integration, desc: "the lab is for tests"}]
-        rule-19:
-          list-mode: lax
-          files: ["!$test", "!${config-path}/internal/host/setup/**", "!${config-path}/integration/**"]
+          files: ["!$test", "!${config-path}/internal/host/control/**", "!${config-path}/integration/**"]
           deny: [{pkg: github.com/coreos/go-systemd/v22/dbus, desc: "one package starts and stops units"}]
-        rule-20:
+        rule-19:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/store/**", "!${config-path}/integration/**"]
           deny: [{pkg: github.com/aws, desc: "one package uses S3"}]
-        rule-21:
+        rule-20:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/store/**", "!${config-path}/integration/**"]
           deny: [{pkg: github.com/Azure, desc: "one package uses Azure"}]
-        rule-22:
+        rule-21:
           list-mode: lax
-          files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/internal/salvage/**", "!${config-path}/integration/**"]
+          files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/salvage/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/bbolt, desc: "one package reads etcd's file, one finishes it, and one makes a new one of a damaged one"}]
-        rule-23:
+        rule-22:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/etcd/server, desc: "etcd's server packages have no stable API"}]
-        rule-24:
+        rule-23:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/datadir/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/etcd/etcdutl, desc: "one package builds data directories"}]
-        rule-25:
+        rule-24:
           list-mode: lax
-          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/internal/host/cri/**", "!${config-path}/integration/**"]
+          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/internal/health/diagnosis/**", "!${config-path}/integration/**"]
           deny: [{pkg: k8s.io, desc: "only restore/kube knows Kubernetes, and one package its container runtime"}]
-        rule-26:
+        rule-25:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/integration/**"]
           deny: [{pkg: sigs.k8s.io, desc: "only restore/kube knows Kubernetes"}]
-        rule-27:
-          list-mode: lax
-          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/steward/**", "!${config-path}/cmd/internal/keys/**", "!${config-path}/cmd/internal/restore/**", "!${config-path}/integration/**"]
-          deny: [{pkg: etcd-steward/restore/kube, desc: "backups and restores work for any etcd"}]
-        rule-28:
+        rule-26:
           list-mode: lax
           files: ["!$test", "!${config-path}/cmd/stewardd/**", "!${config-path}/cmd/steward/internal/command/**", "!${config-path}/cmd/steward/internal/app/**"]
           deny: [{pkg: github.com/urfave/cli, desc: "commands declare their flags through package command"}]
-        rule-29:
+        rule-27:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/live/**"]
           deny: [{pkg: charm.land, desc: "one package draws live screens"}]
-        rule-30:
+        rule-28:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/**"]
           deny: [{pkg: github.com/jedib0t, desc: "one package writes tables"}]
@@ -132,9 +123,9 @@ linters:
       # G204: the lab starts binaries that it built. G301, G306: modes are deliberate and tested.
       excludes: [G115, G204, G301, G304, G306, G703]
     exhaustive:
-      # A default must not stand for "unread" or "unknown". Only the types of the packages fact and lineage are
+      # A default must not stand for "unread" or "unknown". Only the types of the packages fact and timeline are
       # checked; the linter can only exclude, so the pattern matches every path with another ending.
-      ignore-enum-types: '([^te]|[^c]t|[^a]ct|[^f]act|[^g]e|[^a]ge|[^e]age|[^n]eage)\.\w+$'
+      ignore-enum-types: '([^te]|[^c]t|[^a]ct|[^f]act|[^n]e|[^i]ne|[^l]ine|[^e]line|[^m]eline)\.\w+$'
     revive:
       rules: [{name: exported}, {name: package-comments}, {name: error-strings}, {name: receiver-naming}, {name: indent-error-flow}]
   exclusions:

@@ -128,7 +128,7 @@ SOAK ?= 8
 soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestCoverRandom
 soak-histories:
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
-	  $(SUITE) race-all ./backup/rebuild ./backup/changelog/... ./cmd/stewardd || exit; done
+	  $(SUITE) race-all ./backup/rebuild ./backup/changelog ./backup/recorder ./cmd/stewardd || exit; done
 # soak-cmd and soak-integration include these lives.
 SIMULATED = 2000
 REAL      = 100

@@ -17,7 +17,7 @@ import (
 // promised are the packages that docs/reference/support.md lets other programs import.
 var promised = []string{
 	"backup", "backup/point", "backup/repo", "backup/repo/object", "backup/repo/retention", "backup/snapshot",
-	"backup/store", "backup/trust", "backup/trust", "backup/verify", "membership/quorum", "restore",
+	"backup/store", "backup/trust", "backup/verify", "membership/quorum", "restore",
 }
 
 // TestExamples builds the examples in another module, which is made as the manual says. There they can use

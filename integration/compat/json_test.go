@@ -17,7 +17,7 @@ var (
 	// printers write JSON for other programs.
 	printers = anyOf(
 		`^cmd/steward\b.*\.(?i:encodeAnswer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
-		`^cmd/internal/daemon\.statusJSON$`, `^cmd/steward/internal/kubecmd\.`,
+		`^cmd/internal/daemon\.statusJSON$`, `^cmd/steward/internal/kubecmd\.(Round|Result)$`,
 	)
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
@@ -26,8 +26,7 @@ var (
 		// Formats that etcd, Kubernetes and Teams define.
 		`^cmd/internal/daemon/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,
-		`^restore/datadir\.`, `^internal/host/conf\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
-		`^restore/kube\.`,
+		`^restore/datadir\.`, `^internal/host/conf\.`, `^restore/kube(/(apply|diff|history|rehearse))?\.`,
 	)
 )
 

@@ -2,8 +2,8 @@
 // by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
 // changes the tree. See docs/develop/testing.md.
 //
-// It mutates the packages quorum, cover, retention, continuity, inventory, lineage and incident, the choice
-// of the next timeline, and the transitions of plans.
+// It mutates the rules for quorums, restore points, retention, timelines and recovery, and the transitions of
+// plans.
 //
 // A mutant negates or moves a comparison, swaps an operator or a word, adds 1 to a number, or
 // disables an if. Or it removes a negation, an assignment, a call, a field or an entry of a table.
@@ -42,20 +42,23 @@ type subject struct {
 
 var subjects = []subject{
 	{name: "quorum", pattern: "membership/quorum/*.go"},
-	{name: "cover", pattern: "backup/changelog/*.go"},
-	{name: "retention", pattern: "backup/repo/retention/*.go"},
+	{name: "cover", pattern: "backup/changelog/*.go", files: []string{"cover.go", "moment.go", "windows.go"}},
+	{
+		name: "retention", pattern: "backup/repo/retention/*.go",
+		files: []string{"apply.go", "guard.go", "moments.go", "policy.go"},
+	},
 	{
 		name: "timeline", pattern: "backup/repo/*.go", tests: "Timeline",
 		functions: []string{"NextTimeline", "CutOf", "NewestOf", "newest", "compareProgress"},
 	},
-	{name: "continuity", pattern: "backup/timeline/*.go"},
-	{name: "inventory", pattern: "backup/timeline/*.go"},
+	{name: "continuity", pattern: "backup/timeline/*.go", files: []string{"continuity.go", "continuity_snapshot.go"}},
+	{name: "inventory", pattern: "backup/timeline/inventory*.go"},
 	{
-		name: "lineage", pattern: "backup/timeline/*.go", floor: 30,
-		files: []string{"verdict.go", "clusters.go", "returned.go", "judge.go", "order.go", "accept.go"},
+		name: "history", pattern: "backup/timeline/*.go", floor: 30,
+		files: []string{"clusters.go", "history_judge.go", "history_read.go", "rollback.go"},
 	},
 	{
-		name: "incident", pattern: "cmd/internal/recovery/*.go", floor: 30,
+		name: "recovery", pattern: "cmd/internal/recovery/*.go", floor: 30,
 		skip: "^TestInterleavings(NeedEachSafeguard)?$",
 	},
 	{name: "plan table", pattern: "internal/plan/transition.go", tests: "Transitions"},

@@ -68,14 +68,14 @@ var waysToData = map[string]func(r reader) error{
 		defer v.Close()
 		return closed(v.Repo.Data(r.Context(), r.snapshot, 0, -1))
 	},
-	"changes.OpenSegment": func(r reader) error {
+	"changelog.OpenSegment": func(r reader) error {
 		return closed(changelog.OpenSegment(r.Context(), r.from, r.segment, r.ids))
 	},
 	"rebuild.FromRepo": func(r reader) error {
 		segments := rebuild.FromRepo(r.from, []object.Segment{r.segment}, r.ids)
 		return errorOf(rebuild.Marks(r.Context(), segments))
 	},
-	"scratch.CheckObject": func(r reader) error { return rebuild.CheckObject(r.Context(), r.from, r.snapshot, nil) },
+	"rebuild.CheckObject": func(r reader) error { return rebuild.CheckObject(r.Context(), r.from, r.snapshot, nil) },
 	"Kits.Open": func(r reader) error {
 		return errorOf(kit.StoreOf(r.from.Documents()).Open(r.Context(), r.kit, r.ids))
 	},

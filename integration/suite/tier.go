@@ -46,9 +46,8 @@ var (
 	waitingTests  = parseList(waitingText)
 	portableTests = testList{"cmd/steward": {"TestNeedsLinux", "TestScripts"}}
 	raceTests     = testList{
-		"backup/recorder": nil, "backup/recorder": nil, "backup/envelope": nil,
-		"backup/coord": nil, "backup/store": nil, "cmd/internal/daemon": nil, "cmd/internal/daemon/notify": nil,
-		"internal/plan": nil, "internal/probe": nil,
+		"backup/coord": nil, "backup/envelope": nil, "backup/recorder": nil, "backup/store": nil,
+		"cmd/internal/daemon": nil, "cmd/internal/daemon/notify": nil, "internal/plan": nil, "internal/probe": nil,
 	}
 )
 

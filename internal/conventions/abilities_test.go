@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestStoreAbilities: code asks package ability what a store can do. A question for the kind of a store gives
-// the wrong answer for the next kind.
+// TestStoreAbilities: code asks a store for its abilities. A question for the kind of a store gives the
+// wrong answer for the next kind.
 func TestStoreAbilities(t *testing.T) {
 	parsers := []string{
 		"backup/store.parseURL", "cmd/internal/config.relativeFileURL", "restore/planner.LocalDir",
@@ -33,9 +33,9 @@ func TestStoreAbilities(t *testing.T) {
 
 func TestKindQuestions(t *testing.T) {
 	for code, want := range map[string]int{
-		`store.IsS3(st)`: 1, `strings.HasPrefix(strings.ToLower(url), "s3:")`: 1, `u.Scheme != "az"`: 1,
+		`strings.HasPrefix(strings.ToLower(url), "s3:")`: 1, `u.Scheme != "az"`: 1,
 		`store.Directory(url) == ""`: 1, `st.(*s3Store)`: 1, `func() { switch st.(type) { case *fileStore: } }`: 1,
-		`ability.OfURL(url).Shared`: 0, `os.Stat(store.Directory(url))`: 0, `u.Scheme == "https"`: 0,
+		`store.AbilitiesOfURL(url).Shared`: 0, `os.Stat(store.Directory(url))`: 0, `u.Scheme == "https"`: 0,
 	} {
 		e, err := parser.ParseExpr(code)
 		if err != nil {
@@ -47,7 +47,7 @@ func TestKindQuestions(t *testing.T) {
 	}
 }
 
-var kindQuestion = regexp.MustCompile(`^(store\.)?IsS3\(|^strings\.(Has|Cut)Prefix\(.*, "(s3|az|file):/*"\)$|` +
+var kindQuestion = regexp.MustCompile(`^strings\.(Has|Cut)Prefix\(.*, "(s3|az|file):/*"\)$|` +
 	`^store\.Directory\([^ ]*\) [!=]= ""$|^[^ ]*\.Scheme [!=]= "(s3|az|file)"$|^\*(s3|azure|file)Store$`)
 
 // kindQuestions returns the expressions that tell stores apart by their kind.

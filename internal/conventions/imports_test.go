@@ -1,5 +1,5 @@
 // Package conventions tests that the tree keeps to CONTRIBUTING.md and docs/develop/architecture.md: import
-// rules, sizes, names, language, links. It has tests only.
+// rules, names, language, links. It has tests only.
 package conventions
 
 import (
@@ -19,27 +19,9 @@ type importRule struct {
 }
 
 // importRules is the one table of import rules. `make lint-rules` writes them into .golangci.yml.
-var importRules = []importRule{
-	{"backup", "restore", nil, "a backup does not depend on how it is restored"},
-	{"backup", "membership", nil, "a backup changes no member"},
-	{"restore", "membership", nil, "cmd connects the two"},
-	{"membership", "backup", nil, "the backup before a change is a function that cmd passes"},
-	{"membership", "restore", nil, "cmd connects the two"},
-	{"", "membership/change", []string{"cmd", "membership/change"}, "planning and judging execute nothing"},
-	// internal/backup is the unexported part of backup: Go would hide backup/internal from restore and cmd.
-	// The other two exceptions are explained at ties.
-	{"internal", "backup", []string{"internal/backup", "cmd/internal/config"}, "internal imports no domain"},
-	{"internal", "restore", nil, "internal imports no domain"},
-	{"internal", "membership", []string{"internal/probe"}, "internal imports no domain"},
-	{"internal/plan", "internal/host", nil, "the engine does not know what its steps do"},
-	{"internal/host", "go.etcd.io/etcd/client", nil, "detection does not connect to etcd"},
-	{"backup/point", "backup/verify", nil, "a verification locates restore points"},
-	{"backup/store", "backup", nil, "a store holds objects, not backups"},
-	{"backup/repo", "backup/snapshot", nil, "a repository does not depend on how a snapshot is taken"},
-	{"backup/dbfile", "backup/store", nil, "a database file is read the same wherever it came from"},
-	{"", "cmd", []string{"cmd"}, "programs are not libraries"},
+var importRules = append(layerRules(), []importRule{
 	{"cmd/internal", "cmd/steward", nil, "logic knows no flags or screens"},
-	{"", "integration", []string{"integration"}, "the lab is for tests"},
+	{"internal/host", "go.etcd.io/etcd/client", nil, "detection does not connect to etcd"},
 	{
 		"", "github.com/coreos/go-systemd/v22/dbus",
 		[]string{"internal/host/control", "integration"},
@@ -69,33 +51,24 @@ var importRules = []importRule{
 	},
 	{"", "sigs.k8s.io", []string{"restore/kube", "integration"}, "only restore/kube knows Kubernetes"},
 	{
-		"", "restore/kube",
-		[]string{"restore/kube", "cmd/steward", "cmd/internal/keys", "cmd/internal/restore", "integration"},
-		"backups and restores work for any etcd",
-	},
-	{
 		"", "github.com/urfave/cli",
 		[]string{"cmd/stewardd", "cmd/steward/internal/command", "cmd/steward/internal/app"},
 		"commands declare their flags through package command",
 	},
 	{"", "charm.land", []string{"internal/term/live"}, "one package draws live screens"},
 	{"", "github.com/jedib0t", []string{"internal/term"}, "one package writes tables"},
-}
+}...)
 
-// A tie is one package's import of another.
-type tie struct{ from, to string }
+// layers are the top directories, the lowest first.
+var layers = []string{"internal", "backup", "membership", "restore", "cmd", "integration"}
 
-// ties are the imports that the rules do not follow.
-var ties = []tie{
-	// A survey counts votes as plans do.
-	{"internal/probe", "membership/quorum"},
-	// The released API of membership has config.Cluster and host.ClientTLS, and the methods of config.Cluster
-	// return types of backup. TestGoAPI refuses to move any of them, even behind an alias.
-	{"membership/change", "cmd/internal/config"},
-	{"membership/pki/check", "cmd/internal/config"},
-	// These find the daemon's certificates and etcd's endpoints as the daemon does.
-	{"membership/pki/certfile", "cmd/internal/config"},
-	{"membership/pki/rollout", "cmd/internal/config"},
+func layerRules() (rules []importRule) {
+	for i, lower := range layers {
+		for _, higher := range layers[i+1:] {
+			rules = append(rules, importRule{lower, higher, nil, "nothing imports a higher layer"})
+		}
+	}
+	return rules
 }
 
 // An importGraph has the imports of each package of this module.
@@ -112,26 +85,27 @@ func TestImports(t *testing.T) {
 	for _, r := range importRules {
 		checkRule(t, r, all, graph)
 	}
-	for _, x := range ties {
-		if !slices.Contains(graph[x.from], x.to) {
-			t.Errorf("%s no longer imports %s: remove the tie", x.from, x.to)
-		}
-	}
 }
 
-// TestIndirectImports: a rule sees through other packages, and a tie excuses no further import.
+// TestIndirectImports: a rule sees through other packages, and every layer is kept from all higher ones.
 func TestIndirectImports(t *testing.T) {
-	rule, graph := importRule{of: "membership", forbidden: "backup"}, importGraph{
-		"membership/change":   {"fmt", "cmd/internal/config"},
-		"membership/change":   {"cmd/internal/config"},
-		"cmd/internal/config": {"backup/store"},
+	graph := importGraph{
+		"internal/host":  {"fmt", "internal/probe"},
+		"internal/probe": {"go.etcd.io/etcd/client/v3"},
+		"backup/repo":    {"internal/probe", "restore/kube"},
+		"restore":        {"membership", "backup/store"},
 	}
 	for name, want := range map[string][]string{
-		"membership/change":   {"membership/change", "cmd/internal/config", "backup/store"},
-		"membership/change":   nil,
-		"cmd/internal/config": nil,
+		"internal/host":  {"internal/host", "internal/probe", "go.etcd.io/etcd/client/v3"},
+		"backup/repo":    {"backup/repo", "restore/kube"},
+		"internal/probe": nil,
+		"restore":        nil,
 	} {
-		if got := rule.violation(graph, name); !slices.Equal(got, want) {
+		var got []string
+		for _, r := range importRules {
+			got = append(got, r.violation(graph, name)...)
+		}
+		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
@@ -193,7 +167,7 @@ func (r importRule) violation(graph importGraph, name string) []string {
 	for queue := [][]string{{name}}; len(queue) > 0; queue = queue[1:] {
 		last := queue[0][len(queue[0])-1]
 		for _, imported := range graph[last] {
-			if seen[imported] || slices.Contains(ties, tie{last, imported}) {
+			if seen[imported] {
 				continue
 			}
 			seen[imported] = true

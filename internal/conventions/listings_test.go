@@ -39,7 +39,7 @@ func TestOneChooser(t *testing.T) {
 	const commands = "cmd/steward/internal/"
 	listings := []string{
 		"Catalog", "JudgedCatalog", "FoldedCatalog", "BackupCatalog", "RecentCatalog", "ComparedCatalogs",
-		"UsableCatalog", "repo.OpenView", "lineage.Read",
+		"UsableCatalog", "repo.OpenView", "timeline.ReadHistory",
 	}
 	uses := []string{"backup.Export", "backup.Compact", "backup.Show", "backup.Copy", "restore.Prepare", "drill.Run"}
 	excepted := map[string]string{

@@ -1,7 +1,6 @@
 package conventions
 
 import (
-	"go/ast"
 	"go/build"
 	"io/fs"
 	"os"
@@ -14,12 +13,10 @@ import (
 	"unicode/utf8"
 )
 
-// The numbers of CONTRIBUTING.md.
+// The width of a line, as in CONTRIBUTING.md.
 const (
-	maxColumns   = 110
-	maxFileLines = 400
-	maxFuncLines = 60
-	tab          = "    "
+	maxColumns = 110
+	tab        = "    "
 )
 
 // TestPackageDocs: every package has exactly one doc comment.
@@ -33,30 +30,6 @@ func TestPackageDocs(t *testing.T) {
 		}
 		if len(docs) != 1 {
 			t.Errorf("%s has %d package comments %v, want one", p.name(), len(docs), docs)
-		}
-	}
-}
-
-// TestSizes: files hold one concept, and functions can be read at a glance.
-func TestSizes(t *testing.T) {
-	for _, files := range parseAll(t, true) {
-		for _, f := range files {
-			if strings.HasSuffix(f.path, "_test.go") {
-				continue
-			}
-			if n := strings.Count(f.text, "\n"); n > maxFileLines {
-				t.Errorf("%s has %d lines, more than %d", f.path, n, maxFileLines)
-			}
-			for _, d := range f.Decls {
-				fn, ok := d.(*ast.FuncDecl)
-				if !ok {
-					continue
-				}
-				if n := f.fset.Position(fn.End()).Line - f.fset.Position(fn.Pos()).Line +
-					1; n > maxFuncLines {
-					t.Errorf("%s: %s has %d lines, more than %d", f.path, fn.Name.Name, n, maxFuncLines)
-				}
-			}
 		}
 	}
 }

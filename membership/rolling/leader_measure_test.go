@@ -12,8 +12,8 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 24, "how often TestMeasure repeats each operation")
-	rate   = flag.Int("rate", 200, "writes per second of each client in TestMeasure")
+	rounds = flag.Int("rounds", 24, "how often TestMeasureMove repeats each operation")
+	rate   = flag.Int("rate", 200, "writes per second of each client in TestMeasureMove")
 )
 
 // TestMeasureMove counts the moves of the leader in which a write fails.

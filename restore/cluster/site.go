@@ -52,7 +52,7 @@ type Site struct {
 // Identities returns what decrypts a plan's backup.
 type Identities func(context.Context, *plan.Plan) ([]age.Identity, error)
 
-// Handover passes the keys of a backup between the machines of one plan; see package restore/cluster.
+// Handover passes the keys of a backup between the machines of one plan.
 type Handover interface {
 	// Recipient returns this machine's one-time age recipient.
 	Recipient() (string, error)

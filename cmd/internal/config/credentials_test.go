@@ -103,7 +103,7 @@ func TestUnitsLoadTheCredentials(t *testing.T) {
 			}
 		}
 		slices.Sort(want)
-		text := string(forge.Must(os.ReadFile("../../systemd/" + unit)))
+		text := string(forge.Must(os.ReadFile("../../../systemd/" + unit)))
 		for _, line := range []string{
 			`(?m)^LoadCredential=(?:(.*):/etc/steward/credentials/|(etcd-.*):/etc/kubernetes/)`,
 			`(?m)^SetCredential=(.*):\\n()$`,

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-const example = "../../systemd/steward.yaml.example"
+const example = "../../../systemd/steward.yaml.example"
 
 // optional are the fields that the example shows commented out, since they contradict others.
 var optional = []string{

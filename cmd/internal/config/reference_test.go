@@ -82,10 +82,11 @@ func implicitDefault(k referenceKey) string {
 	return ""
 }
 
-// fieldComments returns the comments of this package's fields, on one line each, by names such as TLS.CA.
+// fieldComments returns the comments of this package's fields, on one line each, by names such as S3.Region.
 func fieldComments(t *testing.T) map[string]string {
 	t.Helper()
 	paths, _ := filepath.Glob("*.go")
+	paths = append(paths, "../../../internal/host/reach.go") // it has the block tls
 	comments := map[string]string{}
 	for _, path := range paths {
 		if strings.HasSuffix(path, "_test.go") {
@@ -112,7 +113,7 @@ func fieldComments(t *testing.T) map[string]string {
 
 // TestReferencePage: the page names every credential, and etcdctl's variables.
 func TestReferencePage(t *testing.T) {
-	text, err := os.ReadFile("../../" + referencePage)
+	text, err := os.ReadFile("../../../" + referencePage)
 	if err != nil {
 		t.Fatal(err)
 	}
