@@ -53,7 +53,6 @@ func TestHeal(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	f := newFleetWithoutStore(t, 3, 3, machines.EtcdOptions{})
-	f.hurry()
 	f.setUpAll()
 	d := &desk{fleet: f}
 	m1, m3 := d.c.Members[0], d.c.Members[2]
