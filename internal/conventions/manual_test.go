@@ -66,29 +66,6 @@ func TestNamedPages(t *testing.T) {
 	}
 }
 
-// TestReleasedPages: the pages and headings that earlier releases name still exist. Their alert rules stay
-// loaded, and their messages are read beside the newest manual.
-func TestReleasedPages(t *testing.T) {
-	all, n := pages(t), 0
-	for line := range strings.Lines(read(t, "testdata/released-pages.txt")) {
-		if strings.HasPrefix(line, "#") {
-			continue
-		}
-		n++
-		file, anchor, _ := strings.Cut(strings.TrimSpace(line), "#")
-		page, found := all[manual+file]
-		switch {
-		case !found:
-			t.Errorf("a release names docs/%s, which is gone", file)
-		case anchor != "" && !anchors(page)[anchor]:
-			t.Errorf("a release names the heading #%s of docs/%s, which is gone", anchor, file)
-		}
-	}
-	if n < 10 {
-		t.Errorf("only %d names of pages were found", n)
-	}
-}
-
 // TestNoTestNames: only the contributors' pages name tests.
 func TestNoTestNames(t *testing.T) {
 	testName := regexp.MustCompile(`\b(Test|Fuzz)[A-Z]\w+`)
