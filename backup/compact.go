@@ -210,10 +210,8 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *object.Ma
 		Database: verify.Database(full.Info, full.SHA256), Source: base.Source,
 		MadeFrom: &object.MadeFrom{
 			Snapshot: base.ID, Revision: base.Database.Revision,
-			Segments:      repo.CountSegments(c.located.Segments...),
-			AssumedLeases: len(res.Assumed),
-			Made:          c.begun.UTC().Truncate(time.Millisecond), Host: c.Host,
-			Steward: version.Get().Version,
+			Segments: repo.CountSegments(c.located.Segments...), AssumedLeases: len(res.Assumed),
+			Made: c.begun.UTC().Truncate(time.Millisecond), Host: c.Host, Steward: version.Get().Version,
 		},
 	}
 	m.Source.Members = c.located.Members()

@@ -117,8 +117,8 @@ func (o *ExportOptions) bumped(at object.Revision) (object.Revision, error) {
 
 // writeContent writes the point's content to the scratch file, and bumps it to out.NewRevision unless that is
 // 0. It completes out.
-func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *rebuild.ScratchDir,
-	out *Exported,
+func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located,
+	s *rebuild.ScratchDir, out *Exported,
 ) (err error) {
 	m := l.Snapshot
 	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),

@@ -163,8 +163,8 @@ func TestFoldedLikePlain(t *testing.T) {
 				t.Fatal(err)
 			}
 			folded := l.folded(t)
-			if n := len(folded.Segments); repo.CountSegments(folded.Segments...) != len(plain.Segments) ||
-				n > 160 {
+			n := len(folded.Segments)
+			if repo.CountSegments(folded.Segments...) != len(plain.Segments) || n > 160 {
 				t.Fatalf("%d segments are folded into %d", len(plain.Segments), n)
 			}
 			l.compareListings(t, plain)

@@ -58,13 +58,14 @@ func newIndexedLog(t *testing.T, seed uint64, timelines uint32, mishaps int) *in
 	}
 	a, b := repotest.NewHost(t, "a"), repotest.NewHost(t, "b")
 	l.hosts = [2]*repo.Repo{l.open(t).Trusting(a.Policy(b)), l.open(t).Trusting(b.Policy(a))}
-	counting := storetest.WithHooks(l.st,
-		storetest.Hooks{Before: func(_ context.Context, op, key string) error {
+	counting := storetest.WithHooks(l.st, storetest.Hooks{
+		Before: func(_ context.Context, op, key string) error {
 			if op == "get" && strings.Contains(key, ".chg.") {
 				l.downloads.Add(1)
 			}
 			return nil
-		}})
+		},
+	})
 	l.repo = must(repo.Open(t.Context(), counting, "main")).Trusting(a.Policy(b))
 	content, info := snapshotFile(t, indexedKeys)
 	for cut := range timelines {
@@ -134,8 +135,8 @@ func (l *indexedLog) change(live map[int]revision.KeyValue, at object.Revision) 
 }
 
 // store stores a segment with time marks at random places, and possibly none.
-func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *changelog.IndexBuilder,
-	host int,
+func (l *indexedLog) store(line object.Timeline, events []revision.Record,
+	b *changelog.IndexBuilder, host int,
 ) {
 	h := changelog.Header{
 		ClusterID: line.Cluster, Timeline: line, Host: "h", Steward: "test", EtcdVersion: "3.7.3", Created: l.now,

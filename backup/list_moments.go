@@ -92,8 +92,7 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cha
 		// after a gap, nothing can be restored before the next snapshot
 		if w, ok := point.LastWindow(ws, rec.Timeline); ok && w.To < rec.Through {
 			gap, _ := explainGap(changelog.Gap{Timeline: rec.Timeline, From: w.To + 1, To: rec.Through},
-				begins,
-				recorded, segs)
+				begins, recorded, segs)
 			a.Gaps = append(a.Gaps, gap)
 		}
 	}

@@ -74,8 +74,8 @@ func TestPruneFullStore(t *testing.T) {
 				len(p.Remove) != 4 {
 				t.Errorf("the plan: %+v, %v", p, err)
 			}
-			if open, err := retention.PrunePlansOf(r.repo).Unfinished(t.Context()); err != nil ||
-				len(open) != 0 {
+			plans := retention.PrunePlansOf(r.repo)
+			if open, err := plans.Unfinished(t.Context()); err != nil || len(open) != 0 {
 				t.Errorf("unfinished: %+v, %v", open, err)
 			}
 		})

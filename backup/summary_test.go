@@ -97,7 +97,9 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 	}{
 		{"fresh", exact, remove(0, 0)},
 		{"missing", ignored, func(_ *testing.T, l *longLog) { os.Remove(l.file(repo.SummaryKey)) }},
-		{"garbage", ignored, func(t *testing.T, l *longLog) { repotest.PutRaw(t, l.repo.Store(), repo.SummaryKey, []byte("{")) }},
+		{"garbage", ignored, func(t *testing.T, l *longLog) {
+			repotest.PutRaw(t, l.repo.Store(), repo.SummaryKey, []byte("{"))
+		}},
 		{"old", ignored, forged(func(s *repo.Summary) { s.Listed = s.Listed.AddDate(0, 0, -3) })},
 		{"pruned", exact, remove(0, 49)},
 		{"a day deleted", exact, remove(199, 239)},
@@ -175,8 +177,8 @@ func (l *longLog) testObserver(t *testing.T) {
 	var o repo.Observer
 	expect := func(what string, maxAge time.Duration, want int) {
 		t.Helper()
-		if got := repo.CountSegments(must(o.View(t.Context(), l.repo,
-			maxAge)).Catalog.Segments...); got != want {
+		view := must(o.View(t.Context(), l.repo, maxAge))
+		if got := repo.CountSegments(view.Catalog.Segments...); got != want {
 			t.Errorf("%s: %d segments, want %d", what, got, want)
 		}
 	}

@@ -73,9 +73,8 @@ func TestNearByTime(t *testing.T) {
 
 // TestRewindLimit: every revision that etcd can compact at is a limit, and none is taken for UnknownCompact.
 func TestRewindLimit(t *testing.T) {
-	for compact, want := range map[object.Revision]object.Revision{
-		UnknownCompact: 5, 0: 1, 1: 1, 2: 2, 5: 5, 6: 5,
-	} {
+	limits := map[object.Revision]object.Revision{UnknownCompact: 5, 0: 1, 1: 1, 2: 2, 5: 5, 6: 5}
+	for compact, want := range limits {
 		if ws := Windows([]Snapshot{snap(5, compact)}, nil); len(ws) != 1 || ws[0].From != want {
 			t.Errorf("compacted at %d: %+v, want a window from %d", compact, ws, want)
 		}

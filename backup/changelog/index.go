@@ -35,7 +35,7 @@ type life struct {
 	created, version int64
 }
 
-// An event has a life's number with the bits of its kind, and counts the earlier puts of that life.
+// An outlineEvent has a life's number with the bits of its kind, and counts the earlier puts of that life.
 type outlineEvent struct{ code, puts uint32 }
 
 func (e outlineEvent) life() uint32 { return e.code >> lifeShift }
@@ -158,7 +158,8 @@ func (o *Outline) Replay(visit func(*Record) error) error {
 
 var digestSeed = maphash.MakeSeed()
 
-// A OutlineDigest is a hash of those parts of a segment that an outline has. The zero value is ready for use.
+// An OutlineDigest is a hash of those parts of a segment that an outline has. The zero value is ready for
+// use.
 type OutlineDigest struct {
 	events uint64
 	marks  []TimeMark
@@ -212,7 +213,7 @@ const (
 	lifeShift = iota
 )
 
-// A IndexBuilder makes indexes of segments while those are written. The zero value is ready for use.
+// An IndexBuilder makes indexes of segments while those are written. The zero value is ready for use.
 type IndexBuilder struct {
 	name     object.Segment
 	began    time.Time
@@ -324,8 +325,7 @@ func (b *IndexBuilder) End(s object.Segment, sum [sha256.Size]byte) *BuiltIndex 
 	return nil
 }
 
-// Close returns the index of the completed segments, or nil if those are too few. The IndexBuilder is then
-// empty.
+// Close returns the index of the completed segments, or nil if those are too few. The builder is then empty.
 func (b *IndexBuilder) Close() *BuiltIndex {
 	defer func() { *b = IndexBuilder{} }()
 	if b.segments < indexMinSegments {

@@ -23,7 +23,7 @@ const (
 	keptIndexesMax = 64 << 20
 )
 
-// A IndexQuestion says what a reader needs of the log. The zero value needs all of it.
+// An IndexQuestion says what a reader needs of the log. The zero value needs all of it.
 type IndexQuestion struct {
 	// Wants selects keys. It must be safe for concurrent use.
 	Wants func(key []byte) bool
@@ -68,7 +68,7 @@ func (l *indexListings) list(ctx context.Context, r *repo.Repo, t object.Timelin
 	return l.of[key]
 }
 
-// A IndexSearch finds the outlines that suffice for one reading of the log.
+// An IndexSearch finds the outlines that suffice for one reading of the log.
 type IndexSearch struct {
 	IndexQuestion
 	repo       *repo.Repo
@@ -131,6 +131,7 @@ func (s *IndexSearch) choose(x *index, name object.Segment, segs []object.Segmen
 	if s.At > 0 {
 		s.kept += x.memory
 	}
+	isWanted := func(e outlineEvent) bool { return wanted[e.life()] }
 	for i, seg := range slices.Backward(segs) {
 		o := x.outlineOf(name, seg)
 		// Of overlapping segments, a reader can need the time marks in the middle.
@@ -138,8 +139,7 @@ func (s *IndexSearch) choose(x *index, name object.Segment, segs []object.Segmen
 		case o == nil || s.kept > keptIndexesMax || s.overlapped(seg):
 		case s.At > 0 && !o.hasLastValue(wanted, s.At):
 			all[i] = o
-		case s.At == 0 && !slices.ContainsFunc(o.events,
-			func(e outlineEvent) bool { return wanted[e.life()] }):
+		case s.At == 0 && !slices.ContainsFunc(o.events, isWanted):
 			all[i] = &Outline{marks: o.marks}
 		}
 	}
@@ -244,7 +244,7 @@ func (x *index) outlineOf(name, s object.Segment) *Outline {
 	return o
 }
 
-// A IndexProblem is why an index is of no use, or does harm.
+// An IndexProblem is why an index is of no use, or does harm.
 type IndexProblem struct {
 	Index object.Segment
 	// Unread is why the index cannot be read. If it is nil, the index misdescribes the segment Differs.

@@ -191,8 +191,8 @@ func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999Z
 // clocks, may disagree a little.
 const NearDefault = 3
 
-// SegmentsNear returns the segments whose time marks ResolveTime needs for a time: for each timeline the last `near` that
-// were closed before it, and as many after it.
+// SegmentsNear returns the segments whose time marks ResolveTime needs for a time: for each timeline the last
+// `near` that were closed before it, and as many after it.
 func SegmentsNear(segs []object.Segment, at time.Time, near int) []object.Segment {
 	var out []object.Segment
 	for _, line := range groupBy(segs, func(s object.Segment) object.Timeline { return s.Timeline }) {

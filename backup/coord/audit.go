@@ -59,8 +59,8 @@ func (e AuditEntry) isPlausible() bool {
 	if e.SudoUser != "" {
 		names = append(names, e.SudoUser)
 	}
-	return commandForm.MatchString(e.Command) && len(e.Subjects) <= maxAuditWords &&
-		len(e.Flags) <= maxAuditWords &&
+	return commandForm.MatchString(e.Command) &&
+		len(e.Subjects) <= maxAuditWords && len(e.Flags) <= maxAuditWords &&
 		e.Exit >= 0 && e.Exit <= 255 && e.Started.Unix() > 0 &&
 		!slices.ContainsFunc(names, func(name string) bool { return !auditNameForm.MatchString(name) })
 }
@@ -76,8 +76,8 @@ func AppendAudit(ctx context.Context, docs *object.Documents, e AuditEntry, ende
 	e.ID, e.Started = object.NewSnapshotID(ended), e.Started.UTC().Truncate(time.Millisecond)
 	e.Host, e.User, e.SudoUser = asName(e.Host), asName(e.User), asName(e.SudoUser)
 	e.Steward = asName(e.Steward)
-	e.Subjects, e.Flags = e.Subjects[:min(len(e.Subjects), maxAuditWords)],
-		e.Flags[:min(len(e.Flags), maxAuditWords)]
+	e.Subjects = e.Subjects[:min(len(e.Subjects), maxAuditWords)]
+	e.Flags = e.Flags[:min(len(e.Flags), maxAuditWords)]
 	if !e.isPlausible() {
 		return fmt.Errorf("invalid audit entry %+v", e)
 	}
@@ -95,7 +95,7 @@ func AppendAudit(ctx context.Context, docs *object.Documents, e AuditEntry, ende
 // auditReaders is how many entries are read at once.
 const auditReaders = 16
 
-// A AuditRecord is an entry as a reader finds it.
+// An AuditRecord is an entry as a reader finds it.
 type AuditRecord struct {
 	Key string `json:"key"`
 	// Time is when the command ended, but never long after Stored, which is by the store's clock.
@@ -110,7 +110,7 @@ type AuditRecord struct {
 	Unreadable bool `json:"unreadable,omitempty"`
 }
 
-// A AuditLog is the newest part of an audit log.
+// An AuditLog is the newest part of an audit log.
 type AuditLog struct {
 	Records []AuditRecord `json:"entries"` // the newest first
 	Older   int           `json:"older"`   // entries that were not read

@@ -171,7 +171,8 @@ func TestLeaseClocks(t *testing.T) {
 // copied.
 func TestLeaseHugeResult(t *testing.T) {
 	st, dir := fileStore(t)
-	doc, err := object.Seal(leaseKind, leaseFormat, leaseRecord{LeaseStatus: LeaseStatus{Result: strings.Repeat("~", 1_000_000)}})
+	huge := LeaseStatus{Result: strings.Repeat("~", 1_000_000)}
+	doc, err := object.Seal(leaseKind, leaseFormat, leaseRecord{LeaseStatus: huge})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -234,13 +235,14 @@ func TestLeaseLostAnswers(t *testing.T) {
 	for lost := range 30 {
 		st, _ := fileStore(t)
 		n := 0
-		flaky := storetest.WithHooks(st,
-			storetest.Hooks{After: func(_ context.Context, op, key string) error {
+		flaky := storetest.WithHooks(st, storetest.Hooks{
+			After: func(_ context.Context, op, key string) error {
 				if n++; n-1 == lost {
 					return storetest.DeadError(op, key)
 				}
 				return nil
-			}})
+			},
+		})
 		again := func(f func() error) {
 			t.Helper()
 			for range 3 {

@@ -156,10 +156,11 @@ func TestForgedMarks(t *testing.T) {
 	write := func(as *trust.Policy) {
 		t.Helper()
 		r := openAs(t, st, "main", as)
-		plan := retention.PrunePlansOf(r).New(repotest.Day, "m1", "forged", []retention.Removal{retention.RemovalOf(repo.Entry{
+		removal := retention.RemovalOf(repo.Entry{
 			Timeline: line, Revision: 5, ID: object.NewSnapshotID(repotest.Day),
 			Data: store.Info{Key: object.DataKey(line, 5, object.NewSnapshotID(repotest.Day), false)},
-		}, "x")}, nil)
+		}, "x")
+		plan := retention.PrunePlansOf(r).New(repotest.Day, "m1", "forged", []retention.Removal{removal}, nil)
 		plan.Remove[0].Keys = []string{object.DataKey(line, 5, plan.Remove[0].ID, false)}
 		for _, err := range []error{
 			r.Marks().PutRecorded(t.Context(), coord.Recorded{

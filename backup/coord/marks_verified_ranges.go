@@ -99,8 +99,8 @@ func (v VerifiedRange) validate() error {
 	return nil
 }
 
-// VerifiedRanges returns the StrongestRanges checks of a timeline's change log. Documents that are damaged or
-// that no trusted verifier has signed do not count.
+// VerifiedRanges returns the strongest checks of a timeline's change log; see [StrongestRanges]. Documents
+// that are damaged or that no trusted verifier has signed do not count.
 func (m Marks) VerifiedRanges(ctx context.Context, t object.Timeline) ([]VerifiedRange, error) {
 	all, err := m.verifiedRanges(ctx, t)
 	if err != nil {

@@ -121,8 +121,8 @@ func ReadRoster(ctx context.Context, d *object.Documents, key trust.Key) (*Roste
 // before.
 func CreateRoster(ctx context.Context, d *object.Documents, code *trust.Signer, r *Roster) error {
 	return updateRoster(ctx, d, code, func(doc []byte) (*Roster, error) {
-		if _, err := verifyRoster(ctx, d, code.Key(), doc); errors.Is(err, ErrForeignRoster) ||
-			object.IsRefusal(err) {
+		_, err := verifyRoster(ctx, d, code.Key(), doc)
+		if errors.Is(err, ErrForeignRoster) || object.IsRefusal(err) {
 			return nil, err
 		}
 		return r, nil

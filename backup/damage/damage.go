@@ -1,5 +1,7 @@
 // Package damage distinguishes damaged objects from failures to read them, such as an unreachable store or a
 // full disk. Damage says nothing about other objects; after a failure, none can be judged.
+// [ErrMissingRevisions], [ErrContradiction] and [ErrNotProven] are the damage that shows when a snapshot and
+// its segments are put together.
 package damage
 
 import (

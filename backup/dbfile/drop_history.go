@@ -23,8 +23,6 @@ type KeysSum struct {
 	CRC   uint32 `json:"crc"`
 }
 
-var keysCRCTable = crc32.MakeTable(crc32.Castagnoli)
-
 // KeysSumAt reads the KeysSum of a file.
 func KeysSumAt(ctx context.Context, f *File, at revision.Revision) (KeysSum, error) {
 	var keys KeysSum
@@ -33,7 +31,7 @@ func KeysSumAt(ctx context.Context, f *File, at revision.Revision) (KeysSum, err
 		position = r.AppendKey(position[:0])
 		keys.Count++
 		keys.Bytes += int64(len(position) + len(r.Value))
-		keys.CRC = crc32.Update(crc32.Update(keys.CRC, keysCRCTable, position), keysCRCTable, r.Value)
+		keys.CRC = crc32.Update(crc32.Update(keys.CRC, castagnoli, position), castagnoli, r.Value)
 		return nil
 	})
 	return keys, err

@@ -192,7 +192,7 @@ type hashedRecord struct {
 	named, tombstone bool
 }
 
-// slotBatch is how many slots are loaded together; see prefetch.go.
+// slotBatch is how many slots are loaded together; see prefetchPages for the reason.
 const slotBatch = 64
 
 func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revision) error {

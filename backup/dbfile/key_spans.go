@@ -129,8 +129,7 @@ func readRangePage(ctx context.Context, member grpc.ClientConnInterface, r *pb.R
 	answer := rangeAnswers.Get().(*revision.RawMessage)
 	defer rangeAnswers.Put(answer)
 	if err := member.Invoke(ctx, pb.KV_Range_FullMethodName, r, answer,
-		grpc.ForceCodecV2(revision.RawCodec{}),
-		grpc.MaxCallRecvMsgSize(math.MaxInt32)); err != nil {
+		grpc.ForceCodecV2(revision.RawCodec{}), grpc.MaxCallRecvMsgSize(math.MaxInt32)); err != nil {
 		return nil, err
 	}
 	var last []byte

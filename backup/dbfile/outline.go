@@ -2,7 +2,6 @@ package dbfile
 
 import (
 	"bufio"
-	"encoding/binary"
 	"hash/crc32"
 	"hash/maphash"
 	"io"
@@ -38,9 +37,6 @@ const (
 	outlineEntrySize  = 13
 )
 
-// outlineOrder is that of bbolt's pages.
-var outlineOrder = binary.NativeEndian
-
 // An OutlineIndex locates the pages in the bytes of an outline.
 type OutlineIndex struct {
 	// Size is the length of the file.
@@ -60,30 +56,23 @@ type OutlineIndex struct {
 // Page returns a page from data, the bytes of the outline. The page must lie within the file.
 func (x *OutlineIndex) Page(data []byte, id uint64) ([]byte, PageForm) {
 	entry := data[x.tables[id/outlineGroupPages]+id%outlineGroupPages*outlineEntrySize:][:outlineEntrySize]
-	from := outlineOrder.Uint64(entry)
-	end := from + uint64(outlineOrder.Uint32(entry[8:]))
+	from := order.Uint64(entry)
+	end := from + uint64(order.Uint32(entry[8:]))
 	return data[from:end:end], PageForm(entry[12])
 }
 
-// The layout of pages is described in package dbfile.
 const (
-	outlineHeaderSize  = 16
-	outlineElementSize = 16
-	outlineBranchFlag  = 0x01
-	outlineLeafFlag    = 0x02
-	pageSizeAt         = outlineHeaderSize + 8 // in a meta page
+	pageSizeAt = pageHeaderSize + 8 // in a meta page
 
-	outlineMinPageSize = 1 << 10
-	usualPageSize      = 1 << 12
-	outlineMaxPageSize = 1 << 16
-	outlineHeadSize    = outlineMaxPageSize + outlineMinPageSize
+	usualPageSize   = 1 << 12
+	outlineHeadSize = maxPageSize + minPageSize
 
 	// maxOutlinedPage is the length of the longest page that is outlined. bbolt leaves up to four values in a
 	// page, and etcd accepts 1.5 MiB for each by default.
 	maxOutlinedPage = 16 << 20
 )
 
-// A OutlineWriter makes the outline of the db file that is written to it.
+// An OutlineWriter makes the outline of the db file that is written to it.
 type OutlineWriter struct {
 	dst   *bufio.Writer // it keeps its first error
 	err   error
@@ -149,14 +138,14 @@ func (w *OutlineWriter) scanPages(b []byte, last bool) []byte {
 	}
 	size := w.index.PageSize
 	for w.need = size; len(b) >= size; b, w.next = b[size:], w.next+1 {
-		flags := outlineOrder.Uint16(b[8:])
-		span := (1 + uint64(outlineOrder.Uint32(b[12:]))) * uint64(size)
+		flags := order.Uint16(b[8:])
+		span := (1 + uint64(order.Uint32(b[12:]))) * uint64(size)
 		switch {
-		case outlineOrder.Uint64(b) != w.next || flags != outlineLeafFlag && flags != outlineBranchFlag:
-			w.addPage(b[:outlineHeaderSize], FormHeader)
+		case order.Uint64(b) != w.next || flags != leafFlag && flags != branchFlag:
+			w.addPage(b[:pageHeaderSize], FormHeader)
 		case !w.affords(span) || last && span > uint64(len(b)):
 			w.index.Skipped++
-			w.addPage(b[:outlineHeaderSize], FormHeader)
+			w.addPage(b[:pageHeaderSize], FormHeader)
 		case span > uint64(len(b)):
 			w.need = int(span)
 			return b
@@ -170,8 +159,8 @@ func (w *OutlineWriter) scanPages(b []byte, last bool) []byte {
 
 // guessPageSize returns the page size that the first meta page names, if that is one.
 func guessPageSize(meta []byte) int {
-	size := outlineOrder.Uint32(meta[pageSizeAt:])
-	if size < outlineMinPageSize || size > outlineMaxPageSize || size&(size-1) != 0 {
+	size := order.Uint32(meta[pageSizeAt:])
+	if size < minPageSize || size > maxPageSize || size&(size-1) != 0 {
 		return usualPageSize
 	}
 	return int(size)
@@ -186,19 +175,19 @@ func (w *OutlineWriter) affords(span uint64) bool {
 // reducePage replaces the values of a leaf page by stubs. A page stays whole unless all its elements are
 // well-formed records, so whatever is wrong with it is found by its reader.
 func (w *OutlineWriter) reducePage(page []byte) ([]byte, PageForm) {
-	count := int(outlineOrder.Uint16(page[10:]))
-	used := outlineHeaderSize + count*outlineElementSize
-	if outlineOrder.Uint16(page[8:]) != outlineLeafFlag || used > len(page) {
+	count := int(order.Uint16(page[10:]))
+	used := pageHeaderSize + count*elementSize
+	if order.Uint16(page[8:]) != leafFlag || used > len(page) {
 		return page, FormWhole
 	}
 	w.stubs = append(w.stubs[:0], page[:used]...)
 	for i := range count {
-		at := outlineHeaderSize + i*outlineElementSize
-		e := page[at : at+outlineElementSize]
-		from := uint64(at) + uint64(outlineOrder.Uint32(e[4:]))
-		mid := from + uint64(outlineOrder.Uint32(e[8:]))
-		end := mid + uint64(outlineOrder.Uint32(e[12:]))
-		if outlineOrder.Uint32(e) != 0 || end > uint64(len(page)) {
+		at := pageHeaderSize + i*elementSize
+		e := page[at : at+elementSize]
+		from := uint64(at) + uint64(order.Uint32(e[4:]))
+		mid := from + uint64(order.Uint32(e[8:]))
+		end := mid + uint64(order.Uint32(e[12:]))
+		if order.Uint32(e) != 0 || end > uint64(len(page)) {
 			return page, FormWhole
 		}
 		if used += int(end - from); used > len(page) { // elements overlap
@@ -212,8 +201,8 @@ func (w *OutlineWriter) reducePage(page []byte) ([]byte, PageForm) {
 		if err != nil {
 			return page, FormWhole
 		}
-		outlineOrder.PutUint32(w.stubs[at+4:], uint32(len(w.stubs)-at))
-		outlineOrder.PutUint32(w.stubs[at+12:], stubSize)
+		order.PutUint32(w.stubs[at+4:], uint32(len(w.stubs)-at))
+		order.PutUint32(w.stubs[at+12:], stubSize)
 		w.stubs = append(append(w.stubs, page[from:mid]...), make([]byte, stubSize)...)
 		stub := ValueStub(w.stubs[len(w.stubs)-stubSize:])
 		stub.fillFrom(maphash.Bytes(w.index.Seed, name), len(name) > 0, page[from:end])
@@ -222,8 +211,7 @@ func (w *OutlineWriter) reducePage(page []byte) ([]byte, PageForm) {
 }
 
 func (w *OutlineWriter) addPage(b []byte, form PageForm) {
-	w.table = append(outlineOrder.AppendUint32(outlineOrder.AppendUint64(w.table, w.written), uint32(len(b))),
-		byte(form))
+	w.table = append(order.AppendUint32(order.AppendUint64(w.table, w.written), uint32(len(b))), byte(form))
 	w.writeOut(b)
 	if len(w.table) == outlineGroupPages*outlineEntrySize {
 		w.endGroup()
@@ -250,30 +238,28 @@ type ValueStub []byte
 
 const stubSize = 17
 
-var stubCRCTable = crc32.MakeTable(crc32.Castagnoli)
-
 // fillFrom describes a record, which is its revision key and its value.
 func (s ValueStub) fillFrom(keyHash uint64, named bool, record []byte) {
-	outlineOrder.PutUint64(s, keyHash)
-	outlineOrder.PutUint32(s[8:], crc32.Checksum(record, stubCRCTable))
-	outlineOrder.PutUint32(s[12:], uint32(len(record)))
+	order.PutUint64(s, keyHash)
+	order.PutUint32(s[8:], crc32.Checksum(record, castagnoli))
+	order.PutUint32(s[12:], uint32(len(record)))
 	if s[16] = 0; named {
 		s[16] = 1
 	}
 }
 
 // Key returns the maphash of the key that the record changes, and false if that key is empty.
-func (s ValueStub) Key() (hash uint64, named bool) { return outlineOrder.Uint64(s), s[16] != 0 }
+func (s ValueStub) Key() (hash uint64, named bool) { return order.Uint64(s), s[16] != 0 }
 
 // UpdateCRC returns what crc32.Update returns for the record's revision key and value.
 //
 // A CRC is linear: that of A and B is that of A, multiplied by x to the number of B's bits, plus that of B.
 func (s ValueStub) UpdateCRC(crc uint32) uint32 {
-	p, n := powers(), outlineOrder.Uint32(s[12:])
+	p, n := powers(), order.Uint32(s[12:])
 	if n >= powerSteps {
 		crc = multiply(crc, p.high[n/powerSteps])
 	}
-	return multiply(crc, p.low[n%powerSteps]) ^ outlineOrder.Uint32(s[8:])
+	return multiply(crc, p.low[n%powerSteps]) ^ order.Uint32(s[8:])
 }
 
 const powerSteps = 1 << 12

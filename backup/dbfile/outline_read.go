@@ -74,7 +74,7 @@ func undecided(format string, args ...any) error {
 type stored struct {
 	revision.Record
 	key  []byte
-	stub bool // Value is an ValueStub
+	stub bool // Value is a ValueStub
 }
 
 // walkRecords visits the records of the key bucket b in order, or in reverse.

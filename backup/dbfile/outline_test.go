@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// The comparison with files is in package dbfile.
+// The comparison with files is in outline_read_test.go.
 
 func TestUpdateCRC(t *testing.T) {
-	data := make([]byte, maxOutlinedPage-outlineHeaderSize)
+	data := make([]byte, maxOutlinedPage-pageHeaderSize)
 	rand.NewChaCha8([32]byte{1}).Read(data)
 	for i, n := range []int{0, 1, 17, 4095, 4096, 4097, 8192, 1<<20 + 3, len(data)} {
 		s, before := make(ValueStub, stubSize), uint32(i)*0x9E3779B9
 		s.fillFrom(0, true, data[:n])
-		if got, want := s.UpdateCRC(before), crc32.Update(before, stubCRCTable, data[:n]); got != want {
+		if got, want := s.UpdateCRC(before), crc32.Update(before, castagnoli, data[:n]); got != want {
 			t.Errorf("%d bytes: got %08x, want %08x", n, got, want)
 		}
 	}
@@ -28,9 +28,9 @@ func overlapping(pages int, overflow uint32) []byte {
 	data := make([]byte, pages*usualPageSize)
 	for id := 2; id < pages; id++ {
 		page := data[id*usualPageSize:]
-		outlineOrder.PutUint64(page, uint64(id))
-		outlineOrder.PutUint16(page[8:], outlineBranchFlag)
-		outlineOrder.PutUint32(page[12:], overflow)
+		order.PutUint64(page, uint64(id))
+		order.PutUint16(page[8:], branchFlag)
+		order.PutUint32(page[12:], overflow)
 	}
 	return data
 }
@@ -44,9 +44,8 @@ func (c *counter) Write(p []byte) (int, error) {
 
 // TestOverlappingPages: pages that all claim their followers cost neither quadratic space nor much memory.
 func TestOverlappingPages(t *testing.T) {
-	for _, overflow := range []uint32{
-		7, maxOutlinedPage/usualPageSize - 1, maxOutlinedPage / usualPageSize, 1<<32 - 1,
-	} {
+	const longest = maxOutlinedPage / usualPageSize
+	for _, overflow := range []uint32{7, longest - 1, longest, 1<<32 - 1} {
 		data, out := overlapping(6000, overflow), &counter{}
 		w := NewOutlineWriter(out, nil)
 		for rest := data; len(rest) > 0; rest = rest[min(len(rest), 32<<10):] {
@@ -82,8 +81,8 @@ func TestOutlineInPieces(t *testing.T) {
 		}
 		page, form := index.Page(out.Bytes(), outlineGroupPages+1)
 		if !bytes.Equal(out.Bytes(), want) || index.Skipped != 1 || index.Size != int64(len(data)) ||
-			form != FormWhole || !bytes.Equal(page,
-			data[(outlineGroupPages+1)*usualPageSize:][:2*usualPageSize]) {
+			form != FormWhole ||
+			!bytes.Equal(page, data[(outlineGroupPages+1)*usualPageSize:][:2*usualPageSize]) {
 			t.Errorf("pieces of %d bytes give another outline", n)
 		}
 	}

@@ -187,8 +187,8 @@ func Fetch(ctx context.Context, name string, r *repo.Repo, m *object.Manifest, o
 	}
 	if err == nil {
 		f.DB = f.scratch.File.Name()
-		err = rebuild.FetchSnapshot(ctx, r, m, f.scratch.File, ids, o.Progress.Stage(stage, m.Object.Size),
-			false)
+		progress := o.Progress.Stage(stage, m.Object.Size)
+		err = rebuild.FetchSnapshot(ctx, r, m, f.scratch.File, ids, progress, false)
 	}
 	if err != nil {
 		f.Close()

@@ -66,8 +66,7 @@ func (l *locator) nameMarks() []changelog.Mark {
 	for _, s := range l.snaps {
 		kind, at := changelog.MarkSampled, seenAt(l.manifests[s.ID])
 		if at.Sub(s.Time()) > changelog.TimePrecision {
-			// its stream was long, or its clock ahead of the store's
-			kind = changelog.MarkStreamed
+			kind = changelog.MarkStreamed // its stream was long, or its clock ahead of the store's
 		}
 		add(kind, s.Timeline, s.Revision, at)
 	}

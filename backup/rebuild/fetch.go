@@ -36,8 +36,7 @@ func FetchSnapshot(ctx context.Context, r *repo.Repo, m *object.Manifest, f *os.
 
 // UnpackSnapshot is FetchSnapshot for a local copy of the stored object.
 func UnpackSnapshot(ctx context.Context, stored io.ReaderAt, m *object.Manifest, f *os.File,
-	ids []age.Identity,
-	progress func(int64),
+	ids []age.Identity, progress func(int64),
 ) error {
 	return decodeTo(ctx, m, func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
 		return io.NopCloser(io.NewSectionReader(stored, offset, length)), ctx.Err()

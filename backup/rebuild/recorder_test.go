@@ -88,10 +88,8 @@ func TestRecorded(t *testing.T) {
 	}
 	line := rec.Status().Timeline
 	for _, target := range []int64{int64(base) + 1, (int64(base) + rev) / 2, last} {
-		plan, err := changelog.Cover([]changelog.Snapshot{{Entry: repo.Entry{
-			Timeline: line, Revision: base,
-		}}},
-			cat.Segments, line, object.Revision(target))
+		snaps := []changelog.Snapshot{{Entry: repo.Entry{Timeline: line, Revision: base}}}
+		plan, err := changelog.Cover(snaps, cat.Segments, line, object.Revision(target))
 		if err != nil {
 			t.Fatal(err)
 		}

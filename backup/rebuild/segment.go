@@ -107,7 +107,8 @@ func needed(segs []Segment, base, target revision.Revision) ([]Segment, error) {
 				s.Timeline)
 		}
 		if s.First > end+1 && end < target {
-			return nil, fmt.Errorf("%w: %d to %d, before segment %s", damage.ErrMissingRevisions, end+1, s.First-1, s.Key)
+			return nil, fmt.Errorf("%w: %d to %d, before segment %s",
+				damage.ErrMissingRevisions, end+1, s.First-1, s.Key)
 		}
 		end = max(end, s.Last)
 	}

@@ -170,8 +170,8 @@ func TestIdleHour(t *testing.T) {
 			t.Fatal(err)
 		}
 		var segments, marks atomic.Int64
-		wrapped := storetest.WithHooks(st,
-			storetest.Hooks{Before: func(_ context.Context, op, key string) error {
+		wrapped := storetest.WithHooks(st, storetest.Hooks{
+			Before: func(_ context.Context, op, key string) error {
 				if op == "put" && strings.Contains(key, "/changes/") {
 					segments.Add(1)
 				}
@@ -179,7 +179,8 @@ func TestIdleHour(t *testing.T) {
 					marks.Add(1)
 				}
 				return nil
-			}})
+			},
+		})
 		rp, err := repo.Open(t.Context(), wrapped, "test")
 		if err != nil {
 			t.Fatal(err)

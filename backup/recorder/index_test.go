@@ -18,7 +18,8 @@ import (
 // TestIndexes: while the store hangs on an index, segments go on. A recorder that ends indexes the rest.
 func TestIndexes(t *testing.T) {
 	r, released := newRig(t, lab.EtcdOptions{}), make(chan struct{})
-	st := storetest.WithHooks(forge.Must(store.Open(t.Context(), store.Config{URL: "file://" + r.dir})), storetest.Hooks{
+	files := forge.Must(store.Open(t.Context(), store.Config{URL: "file://" + r.dir}))
+	st := storetest.WithHooks(files, storetest.Hooks{
 		Before: func(_ context.Context, op, key string) error {
 			if op == "put" && strings.Contains(key, ".idx.") {
 				<-released
@@ -52,12 +53,12 @@ func TestIndexes(t *testing.T) {
 		_ = seg.Close() // only read
 		digests[s.Key] = d.Sum()
 	}
-	if problems := changelog.CheckIndexes(t.Context(), r.repo, indexes, segs, r.ids,
-		digests); problems != nil {
+	problems := changelog.CheckIndexes(t.Context(), r.repo, indexes, segs, r.ids, digests)
+	if problems != nil {
 		t.Errorf("%+v", problems)
 	}
-	ctx, other := changelog.AllowIndexes(t.Context()),
-		changelog.IndexQuestion{Wants: func([]byte) bool { return false }}
+	ctx := changelog.AllowIndexes(t.Context())
+	other := changelog.IndexQuestion{Wants: func([]byte) bool { return false }}
 	for i, outline := range other.Search(ctx, r.repo, r.ids, segs).Outlines(ctx, segs) {
 		if outline == nil {
 			t.Fatalf("no index covers %s", segs[i].Key)

@@ -26,7 +26,7 @@ import (
 	"etcd-steward/internal/rootdir"
 )
 
-// A segment's file appears whole or not at all, under the name that package spooled gives it.
+// A segment's file appears whole or not at all, under the name that [SpoolFileName] gives it.
 const (
 	tempPrefix    = ".record-tmp-"
 	damagedEnding = ".damaged"

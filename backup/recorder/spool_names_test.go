@@ -58,14 +58,14 @@ func recordDuringOutage(t *testing.T, dir string) (object.Timeline, object.Revis
 
 	var down atomic.Bool
 	files, _ := repotest.FileStore(t)
-	flaky := storetest.WithHooks(files, storetest.Hooks{Before: func(_ context.Context, op,
-		key string,
-	) error {
-		if down.Load() {
-			return storetest.DeadError(op, key)
-		}
-		return nil
-	}})
+	flaky := storetest.WithHooks(files, storetest.Hooks{
+		Before: func(_ context.Context, op, key string) error {
+			if down.Load() {
+				return storetest.DeadError(op, key)
+			}
+			return nil
+		},
+	})
 	r, err := repo.Open(t.Context(), flaky, "test")
 	must(t, err)
 	recorder, err := recordtest.Start(recorder.Options{

@@ -84,10 +84,8 @@ func newWatchStream(ctx context.Context, conn *grpc.ClientConn, o WatchOptions) 
 		return nil, fmt.Errorf("watch from revision %d", o.From)
 	}
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{
-		StreamName: "Watch", ServerStreams: true,
-		ClientStreams: true,
-	}, watchMethod,
+	desc := &grpc.StreamDesc{StreamName: "Watch", ServerStreams: true, ClientStreams: true}
+	stream, err := conn.NewStream(ctx, desc, watchMethod,
 		grpc.ForceCodecV2(revision.RawCodec{}),
 		grpc.MaxCallRecvMsgSize(cmp.Or(o.Whole, o.Fragment, MaxWatchFragment)),
 		grpc.MaxCallSendMsgSize(math.MaxInt32))

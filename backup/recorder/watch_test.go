@@ -264,8 +264,8 @@ func TestWatchEnds(t *testing.T) {
 	}
 	read(t, cli, 10, 21)
 
-	if s, err = OpenWatch(t.Context(), cli.ActiveConnection(),
-		WatchOptions{From: 22, Whole: 1 << 20}); err != nil {
+	s, err = OpenWatch(t.Context(), cli.ActiveConnection(), WatchOptions{From: 22, Whole: 1 << 20})
+	if err != nil {
 		t.Fatal(err)
 	}
 	if r, err := s.Next(); err != nil || !r.Created {

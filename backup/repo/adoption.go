@@ -27,11 +27,11 @@ const (
 	adoptionFormat = 2
 	// adoptedObjectsMax keeps a document at about half of object.MaxDocument.
 	adoptedObjectsMax = 10_000
-	// adoptionDocsMax bounds how many documents of a AdoptionPart are read, the oldest first.
+	// adoptionDocsMax bounds how many documents of an AdoptionPart are read, the oldest first.
 	adoptionDocsMax = 100
 )
 
-// A AdoptionPart is a directory of adoptions. Snapshots outlive segments by months, and must not cost the
+// An AdoptionPart is a directory of adoptions. Snapshots outlive segments by months, and must not cost the
 // reading of their much longer lists.
 type AdoptionPart string
 

@@ -61,7 +61,7 @@ type Catalog struct {
 	Segments []object.Segment
 	// Recorded are the timelines that have a recorder's mark.
 	Recorded []object.Timeline
-	// VerifiedChanges are the timelines whose change log was verified; see marks.VerifiedRanges.
+	// VerifiedChanges are the timelines whose change log was verified; see coord.Marks.VerifiedRanges.
 	VerifiedChanges []object.Timeline
 	// Kits are the objects of node kits, in byte order of their keys.
 	Kits []object.Named[object.KitName]

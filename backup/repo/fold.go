@@ -65,8 +65,8 @@ func GroupSegments(segs []object.Segment, size int) iter.Seq[[]object.Segment] {
 func FoldSequences(listed []object.Segment, foldable func(object.Segment) bool) (out []object.Segment) {
 	for len(listed) > 0 {
 		n := 1
-		for n < len(listed) && followsInFold(listed[n-1], listed[n]) && foldable(listed[0]) &&
-			foldable(listed[n]) {
+		for n < len(listed) && followsInFold(listed[n-1], listed[n]) &&
+			foldable(listed[0]) && foldable(listed[n]) {
 			n++
 		}
 		if n < MinFoldMembers+2 {

@@ -121,9 +121,9 @@ func putOthers(t *testing.T, st store.Store) {
 	t.Helper()
 	id := strings.Repeat("7", 26)
 	name := "/snapshots/2099-01/0000000000000002-" + id + ".json"
+	archive := object.Timeline{Cluster: object.ArchiveClusterFor(2), Cut: 1}
 	keys := []string{
-		// an imported directory
-		object.Timeline{Cluster: object.ArchiveClusterFor(2), Cut: 1}.String() + name,
+		archive.String() + name,     // an imported directory
 		"0000000000000def-1" + name, // an imported file
 		"f04c000000000001-1" + name, // a fork
 		"coordination/snapshots/" + id + "-keep.json",

@@ -226,13 +226,11 @@ func TestOpenRefuses(t *testing.T) {
 	if _, err := Open(t.Context(), st, "../x"); fail.ExitCode(err) != fail.Usage {
 		t.Errorf("invalid name: %v", err)
 	}
-	if _, err := Open(t.Context(), storetest.WithHooks(st,
-		storetest.Hooks{Before: func(_ context.Context, op,
-			key string,
-		) error {
-			return storetest.DeadError(op, key)
-		}}),
-		"main"); !errors.Is(err, store.Unreachable) || fail.ExitCode(err) != fail.Failed {
+	dead := storetest.WithHooks(st, storetest.Hooks{
+		Before: func(_ context.Context, op, key string) error { return storetest.DeadError(op, key) },
+	})
+	_, err = Open(t.Context(), dead, "main")
+	if !errors.Is(err, store.Unreachable) || fail.ExitCode(err) != fail.Failed {
 		t.Errorf("unreachable store: %v, want a failure, not a refusal", err)
 	}
 }

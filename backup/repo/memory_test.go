@@ -93,8 +93,8 @@ func TestMemoryLossProperty(t *testing.T) {
 			if reported := len(m.Lost) > 0; reported != w.lost {
 				t.Fatalf("loss reported: %t, after %v", reported, life)
 			}
-			if back := m.Next(MemoryState{Store: w.Store}).Next(w.MemoryState); !slices.Equal(back.Lost,
-				m.Lost) {
+			back := m.Next(MemoryState{Store: w.Store}).Next(w.MemoryState)
+			if !slices.Equal(back.Lost, m.Lost) {
 				t.Fatalf("a remounted disk changes the losses from %v to %v, after %v", m.Lost, back.Lost, life)
 			}
 		}

@@ -30,7 +30,7 @@ type SegmentCache struct {
 	limit    int64
 }
 
-// An CachedSegmentID names the stored bytes of a segment. A copy of a repository may have other bytes under
+// A CachedSegmentID names the stored bytes of a segment. A copy of a repository may have other bytes under
 // the same key.
 type CachedSegmentID struct {
 	Store, Key string

@@ -47,7 +47,10 @@ func TestCacheSameAsStore(t *testing.T) {
 		{name: "interrupted", object: storedObject{text: "abc", failure: cut}, listed: 3, downloads: 4},
 		{name: "too large", object: storedObject{text: "abc"}, listed: cachedSegmentMax + 1, downloads: 2},
 		{name: "no directory", object: storedObject{text: "abc"}, listed: 3, dir: "/missing", downloads: 2},
-		{name: "last reading", object: storedObject{text: "abc"}, listed: 3, prepare: (*SegmentCache).StopGrowing, downloads: 2},
+		{
+			name: "last reading", object: storedObject{text: "abc"}, listed: 3,
+			prepare: (*SegmentCache).StopGrowing, downloads: 2,
+		},
 		{name: "closed", object: storedObject{text: "abc"}, listed: 3, prepare: (*SegmentCache).Close, downloads: 2},
 	} {
 		ctx, cache := WithSegmentCache(t.Context(), t.TempDir()+c.dir)

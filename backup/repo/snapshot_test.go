@@ -174,13 +174,14 @@ func TestDeathWhileWriting(t *testing.T) {
 	for at := range 8 {
 		st, _ := repotest.FileStore(t)
 		n := 0
-		dying := storetest.WithHooks(st,
-			storetest.Hooks{Before: func(_ context.Context, op, key string) error {
+		dying := storetest.WithHooks(st, storetest.Hooks{
+			Before: func(_ context.Context, op, key string) error {
 				if n++; n > at {
 					return storetest.DeadError(op, key)
 				}
 				return nil
-			}})
+			},
+		})
 		m, data := repotest.NewManifest(object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, 10, repotest.Day)
 		r, err := Open(t.Context(), dying, "main")
 		if err == nil {

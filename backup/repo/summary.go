@@ -35,7 +35,7 @@ type summaryDoc struct {
 	Runs   [][]summaryEntry `json:"runs"`
 }
 
-// An entry is a segment, with the fold between it and the previous entry.
+// A summaryEntry is a segment, with the fold between it and the previous entry.
 type summaryEntry struct {
 	Key    string      `json:"key"`
 	Size   int64       `json:"size"`
@@ -102,8 +102,8 @@ func ReadSummary(ctx context.Context, docs *object.Documents) Summary {
 		return Summary{}
 	}
 	if docs.Trust != nil {
-		if v, _ := docs.Judge(ctx, trust.Host|trust.Verifier, SummaryKey, doc,
-			time.Now()); !docs.Trust.Believes(v) {
+		v, _ := docs.Judge(ctx, trust.Host|trust.Verifier, SummaryKey, doc, time.Now())
+		if !docs.Trust.Believes(v) {
 			return Summary{}
 		}
 	}

@@ -153,7 +153,7 @@ func listByFold(ctx context.Context, r *Repo, folds []object.Segment,
 	return members, nil
 }
 
-// A command with a segmentcache can keep the members of folds on disk, and so lists each of them once.
+// A command with a [SegmentCache] can keep the members of folds on disk, and so lists each of them once.
 
 // listingName stands for the members of a fold. A copy has the same ones, but with other dates.
 func (r *Repo) listingName(f object.Segment) string {

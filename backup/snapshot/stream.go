@@ -48,8 +48,8 @@ type SpoolOptions struct {
 	StallTimeout time.Duration
 	// Progress is called now and then with the bytes received and the total that the member announced.
 	Progress func(done, total int64)
-	// LimitLifted is called if the context's limit on the disk (package disklimit) is lifted for the rest of
-	// the stream, to protect the member. It may be nil.
+	// LimitLifted is called if the context's limit on the disk (disk.WithWriteLimit) is lifted for the rest
+	// of the stream, to protect the member. It may be nil.
 	LimitLifted func(why string)
 	// Outline spools only an outline of the database instead of a raw copy. The Spool then has no Path, and
 	// has the records of only the revisions in Keep.

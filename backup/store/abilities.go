@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"strings"
 	"time"
@@ -17,8 +16,7 @@ const (
 	AzureBlock SettingsBlock = "azure"
 )
 
-// A Abilities has the abilities of a store. The zero value promises nothing, and describes a caller's own
-// store.
+// Abilities say what a store can do. The zero value promises nothing, and describes a caller's own store.
 type Abilities struct {
 	// Settings is the block that applies to the store.
 	Settings SettingsBlock
@@ -56,10 +54,10 @@ func AbilitiesOfURL(url string) Abilities {
 	return abilitiesByScheme[strings.ToLower(scheme)]
 }
 
-// AbilitiesOf returns the abilities of the store inside all wrappers. Store must be Store, whose package
-// imports this one. The store's URL is not consulted, since a caller's own store can have any.
-func AbilitiesOf[Store fmt.Stringer](st Store) Abilities {
-	switch s := fmt.Stringer(st).(type) {
+// AbilitiesOf returns the abilities of the store inside all wrappers. The store's URL is not consulted, since
+// a caller's own store can have any.
+func AbilitiesOf(st Store) Abilities {
+	switch s := st.(type) {
 	case interface{ Unwrap() Store }:
 		return AbilitiesOf(s.Unwrap())
 	case interface{ Abilities() Abilities }:

@@ -195,7 +195,8 @@ func withIdentity(t *testing.T, kind, client string, failures ...int) store.Stor
 			blobs.ServeHTTP(w, r)
 		case strings.HasSuffix(r.URL.Path, "/openid-configuration"):
 			fmt.Fprintf(w, `{"token_endpoint":"%s/token","authorization_endpoint":"%[1]s/a","issuer":"%[1]s/v2.0"}`, tenant)
-		case !strings.HasSuffix(r.URL.Path, "/token"), (r.FormValue("client_assertion") == "jwt") != (kind == store.AzureWorkloadIdentity):
+		case !strings.HasSuffix(r.URL.Path, "/token"),
+			(r.FormValue("client_assertion") == "jwt") != (kind == store.AzureWorkloadIdentity):
 			t.Errorf("%s: unexpected request to %s", kind, r.URL)
 		case len(failures) > 0:
 			w.WriteHeader(failures[0])
@@ -212,7 +213,9 @@ func withIdentity(t *testing.T, kind, client string, failures ...int) store.Stor
 
 func TestAzureIdentities(t *testing.T) {
 	cfg := store.Config{URL: "az://backups"}
-	cfg.Azure.AzureSettings = store.AzureSettings{Account: "account", Identity: store.AzureWorkloadIdentity, ClientID: "c"}
+	cfg.Azure.AzureSettings = store.AzureSettings{
+		Account: "account", Identity: store.AzureWorkloadIdentity, ClientID: "c",
+	}
 	t.Setenv("AZURE_FEDERATED_TOKEN_FILE", "")
 	_ = os.Unsetenv("AZURE_FEDERATED_TOKEN_FILE")
 	_, err := store.Open(t.Context(), cfg)
@@ -226,7 +229,8 @@ func TestAzureIdentities(t *testing.T) {
 	t.Setenv("AZURE_TENANT_ID", "tenant")
 	t.Setenv("AZURE_AUTHORITY_HOST", "https://login.invalid/")
 	for kind, c := range map[string]struct{ text, hint string }{
-		store.AzureWorkloadIdentity: {"No such identity", "federated"}, store.AzureManagedIdentity: {"isn't assigned", "assign"},
+		store.AzureWorkloadIdentity: {"No such identity", "federated"},
+		store.AzureManagedIdentity:  {"isn't assigned", "assign"},
 	} {
 		// The SDK keeps the tokens of a client for the whole process.
 		s := withIdentity(t, kind, fmt.Sprint(time.Now().UnixNano()), 400, 429, 503)

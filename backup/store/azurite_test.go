@@ -36,8 +36,7 @@ func TestAzurite(t *testing.T) {
 				Seed: lab.Seed(t) | 1,
 				Chance: map[storetest.Fault]float64{
 					storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03,
-					storetest.Reset:    0.03,
-					storetest.Error503: 0.03, storetest.CutBody: 0.05,
+					storetest.Reset: 0.03, storetest.Error503: 0.03, storetest.CutBody: 0.05,
 				},
 			})
 			cfg := onAzurite(t, server, server.Token(t, "rwdl", time.Now().Add(time.Hour)))

@@ -163,8 +163,7 @@ func TestS3Faulty(t *testing.T) {
 			Seed: lab.Seed(t) | 1,
 			Chance: map[storetest.Fault]float64{
 				storetest.LostAnswer: 0.05, storetest.LateError500: 0.03, storetest.Refused: 0.03,
-				storetest.Reset:    0.03,
-				storetest.Error500: 0.03, storetest.Error503: 0.03,
+				storetest.Reset: 0.03, storetest.Error500: 0.03, storetest.Error503: 0.03,
 				storetest.Conflict: 0.05, storetest.CutBody: 0.05, storetest.Slow: 0.02,
 			},
 			Spare: func(req *http.Request, f storetest.Fault) bool {

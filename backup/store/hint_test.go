@@ -62,7 +62,7 @@ func TestHintsAreTyped(t *testing.T) {
 			t.Errorf("%d hints begin with %q, want 1", n, text)
 		}
 	}
-	// This test would not find a hint outside of hint.go.
+	// This test would not find a hint outside of errors.go.
 	sources, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestHintsAreTyped(t *testing.T) {
 	for _, name := range sources {
 		loose := regexp.MustCompile(`(?i)\bhint(:| :?=) *["` + "`]").FindString(read(t, name))
 		if loose != "" && !strings.HasSuffix(name, "_test.go") {
-			t.Errorf("%s: %s: hints belong in hint.go", name, loose)
+			t.Errorf("%s: %s: hints belong in errors.go", name, loose)
 		}
 	}
 }

@@ -2,15 +2,15 @@ package store
 
 import "context"
 
-type expectedListedKey struct{}
+type expectedCountKey struct{}
 
 // ExpectListed returns a context for a listing of which probably only n objects are read.
 func ExpectListed(ctx context.Context, n int) context.Context {
-	return context.WithValue(ctx, expectedListedKey{}, n)
+	return context.WithValue(ctx, expectedCountKey{}, n)
 }
 
-// ExpectedListed returns the number that was passed to ExpectListed; 0 if there is none.
-func ExpectedListed(ctx context.Context) int {
-	n, _ := ctx.Value(expectedListedKey{}).(int)
+// expectedCount returns the number that was passed to ExpectListed; 0 if there is none.
+func expectedCount(ctx context.Context) int {
+	n, _ := ctx.Value(expectedCountKey{}).(int)
 	return n
 }

@@ -105,11 +105,13 @@ func TestProbeFaulty(t *testing.T) {
 	want := "exclusive create yes (also multipart), compare-and-swap yes, SHA-256 yes, versioning off, " +
 		"object lock off"
 	for seed := range uint64(10) {
-		tr := storetest.NewTransport(storetest.TransportOptions{Seed: seed +
-			1, Chance: map[storetest.Fault]float64{
-			storetest.LostAnswer: 0.1, storetest.LateError500: 0.1, storetest.Error503: 0.1,
-			storetest.Conflict: 0.1,
-		}})
+		tr := storetest.NewTransport(storetest.TransportOptions{
+			Seed: seed + 1,
+			Chance: map[storetest.Fault]float64{
+				storetest.LostAnswer: 0.1, storetest.LateError500: 0.1,
+				storetest.Error503: 0.1, storetest.Conflict: 0.1,
+			},
+		})
 		cfg := below(t, s3, s3.StoreConfig())
 		cfg.S3.Transport, cfg.S3.BackoffMax = tr.Wrap, 5*time.Millisecond
 		if got := probe(t, open(t, cfg)); got != want {

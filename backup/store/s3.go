@@ -107,7 +107,7 @@ func s3ClientOptions(o *s3.Options, opts S3Options, r *region) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	// The SDK does not retry a 409, gives up for good when its quota is empty, and does not tell whether a
-	// failed attempt may have been executed; see s3_retry.go.
+	// failed attempt may have been executed; see [retrier].
 	o.Retryer = aws.NopRetryer{}
 	// Checksums are sent in headers. The SDK's own go into trailers over TLS, which Ceph, R2 and others
 	// reject.

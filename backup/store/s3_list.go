@@ -23,7 +23,7 @@ const pageSize = 1000
 const pageGrowth = 16
 
 // List implements Store. A listing of one page costs one request. Longer ones are read directory by
-// directory, several at once (s3_spans.go).
+// directory, several at once (see listSpans).
 func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[Info, error] {
 	return lister{s}.objects(ctx, prefix, after)
 }
@@ -44,7 +44,7 @@ func (s lister) objects(ctx context.Context, prefix, after string) iter.Seq2[Inf
 }
 
 func (s lister) list(ctx context.Context, prefix string, o *ordered) error {
-	if n := ExpectedListed(ctx); n > 0 {
+	if n := expectedCount(ctx); n > 0 {
 		return s.pages(ctx, pageQuery{prefix: prefix, after: o.last, size: min(n, pageSize)}, o.give)
 	}
 	first, err := s.page(ctx, pageQuery{prefix: prefix, after: o.last})

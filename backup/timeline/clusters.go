@@ -116,8 +116,8 @@ func (h *History) Clusters() Clusters {
 	for _, r := range h.unusedRestores() {
 		id := r.Cluster.String()
 		add(StoredCluster{ID: id})
-		all[slices.IndexFunc(all,
-			func(s StoredCluster) bool { return s.ID == id })].RestoredTo = int64(r.Revision)
+		i := slices.IndexFunc(all, func(s StoredCluster) bool { return s.ID == id })
+		all[i].RestoredTo = int64(r.Revision)
 	}
 	return all
 }

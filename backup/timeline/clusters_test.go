@@ -91,6 +91,7 @@ func TestRepeatedAfterRollback(t *testing.T) {
 func TestJudge(t *testing.T) {
 	a, b, c := a1.Cluster.String(), b1.Cluster.String(), object.ClusterID(0xc).String()
 	before, since := time.Now().Add(-4*day), time.Now().Add(-day)
+	continues, other := ClusterVerdict{Relation: RelationContinues}, ClusterVerdict{Relation: RelationOther}
 	replaced, returned := ClusterVerdict{RelationReplaced, b}, ClusterVerdict{RelationOther, b}
 	rehearse := func(m writer) { m.check(NoteRestore(m.Context(), m.repo, 0xc, 9000)) }
 	pruneA := func(m writer) {
@@ -106,20 +107,20 @@ func TestJudge(t *testing.T) {
 		want ClusterVerdict
 	}{
 		"no ID":                        {nil, ClusterData{Revision: 5}, ClusterVerdict{}},
-		"the current cluster":          {nil, ClusterData{Cluster: b, Revision: 2000, Written: since}, ClusterVerdict{Relation: RelationContinues}},
-		"its ID, begun anew":           {nil, ClusterData{Cluster: b, Founded: since}, ClusterVerdict{Relation: RelationOther}},
+		"the current cluster":          {nil, ClusterData{Cluster: b, Revision: 2000, Written: since}, continues},
+		"its ID, begun anew":           {nil, ClusterData{Cluster: b, Founded: since}, other},
 		"the earlier one":              {nil, ClusterData{Cluster: a, Revision: 470, Written: before, Founded: before}, replaced},
 		"restarted without a write":    {nil, ClusterData{Cluster: a, Revision: 450, Written: since}, replaced},
 		"written to after the restore": {nil, ClusterData{Cluster: a, Revision: 451, Written: since}, returned},
 		"its ID, set up anew":          {nil, ClusterData{Cluster: a, Revision: 5, Founded: since}, returned},
 		"backed up behind a break":     {func(m writer) { m.backUpAs(a1, 460, day) }, ClusterData{Cluster: a}, returned},
 		"its backups are pruned":       {pruneA, ClusterData{Cluster: a, Revision: 450, Written: before}, replaced},
-		"never stored":                 {nil, ClusterData{Cluster: c, Revision: 5, Written: since}, ClusterVerdict{Relation: RelationOther}},
+		"never stored":                 {nil, ClusterData{Cluster: c, Revision: 5, Written: since}, other},
 		"never stored, and older":      {nil, ClusterData{Cluster: c, Written: before}, returned},
-		"a restore without a backup":   {rehearse, ClusterData{Cluster: c, Revision: 9000}, ClusterVerdict{Relation: RelationContinues}},
-		"the ID of that, empty":        {rehearse, ClusterData{Cluster: c, Revision: 8999}, ClusterVerdict{Relation: RelationOther}},
-		"a rehearsal replaces nothing": {rehearse, ClusterData{Cluster: b}, ClusterVerdict{Relation: RelationContinues}},
-		"after a break":                {foreign, ClusterData{Cluster: c}, ClusterVerdict{Relation: RelationOther}},
+		"a restore without a backup":   {rehearse, ClusterData{Cluster: c, Revision: 9000}, continues},
+		"the ID of that, empty":        {rehearse, ClusterData{Cluster: c, Revision: 8999}, other},
+		"a rehearsal replaces nothing": {rehearse, ClusterData{Cluster: b}, continues},
+		"after a break":                {foreign, ClusterData{Cluster: c}, other},
 		"before that break":            {foreign, ClusterData{Cluster: b}, ClusterVerdict{RelationContinues, c}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -124,13 +124,18 @@ type FactKind int
 // The kinds of facts. Checksums of single records are short, so that a reader of the store cannot confirm a
 // guessed value with them.
 const (
-	// 8 bits of the checksum of its first record: too few to confirm a history
+	// FactSampled has 8 bits of the checksum of the revision's first record: too few to confirm a history.
 	FactSampled FactKind = iota + 1
-	FactRecord           // 16 bits of that checksum
-	FactEvents           // 64 bits of the SHA-256 of all its records
-	FactSpan             // the sum of the FactRecord facts of the revisions up to it
-	FactKeys             // the number of keys that exist
-	FactHash             // etcd's HashKV
+	// FactRecord has 16 bits of that checksum.
+	FactRecord
+	// FactEvents has 64 bits of the SHA-256 of all its records.
+	FactEvents
+	// FactSpan is the sum of the FactRecord facts of the revisions up to it.
+	FactSpan
+	// FactKeys is the number of keys that exist.
+	FactKeys
+	// FactHash is etcd's HashKV.
+	FactHash
 	// FactEmpty says that history is compacted at exactly this revision, which has no record. That is the
 	// state of every cluster after a restore with a revision bump.
 	FactEmpty

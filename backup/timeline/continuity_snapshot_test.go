@@ -208,11 +208,15 @@ func TestSnapshotAnswers(t *testing.T) {
 		asked Fact
 		want  []Fact
 	}{
-		"a record at the end":             {saved, record, []Fact{record}},
-		"a record beyond the end":         {lacking(saved, 10), record, nil},
-		"a lost record":                   {lacking(later.compacted(9), 10), record, []Fact{{record.FactSubject, missingRecord}}},
-		"a compacted record":              {lacking(later.compacted(10), 10), record, nil},
-		"a wrong sample":                  {later, FactSampled.Of(10, record.Value+1), []Fact{FactSampled.Of(10, record.Value)}},
+		"a record at the end":     {saved, record, []Fact{record}},
+		"a record beyond the end": {lacking(saved, 10), record, nil},
+		"a lost record": {
+			lacking(later.compacted(9), 10), record, []Fact{{record.FactSubject, missingRecord}},
+		},
+		"a compacted record": {lacking(later.compacted(10), 10), record, nil},
+		"a wrong sample": {
+			later, FactSampled.Of(10, record.Value+1), []Fact{FactSampled.Of(10, record.Value)},
+		},
 		"a span":                          {later, span, []Fact{span}},
 		"a span without its first":        {lacking(later, 9), span, nil},
 		"a span without its last":         {lacking(later, 10), span, nil},

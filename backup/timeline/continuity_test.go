@@ -11,8 +11,8 @@ import (
 
 func TestCompare(t *testing.T) {
 	known := Past{Reach: 10, Highest: 12, Term: 3, Facts: []Fact{
-		FactRecord.Of(10, 7), FactSampled.Of(10, 7), FactKeys.Of(10, 5), HashFact(8, 2, 9),
-		FactRecord.Of(12, 1),
+		FactRecord.Of(10, 7), FactSampled.Of(10, 7), FactKeys.Of(10, 5),
+		HashFact(8, 2, 9), FactRecord.Of(12, 1),
 	}}
 	with := func(facts ...Fact) Present { return Present{Revision: 12, Term: 3, Unwritten: 10, Facts: facts} }
 	for name, c := range map[string]struct {
@@ -59,8 +59,8 @@ func TestCompare(t *testing.T) {
 
 func TestPastNewest(t *testing.T) {
 	past := Past{Facts: []Fact{
-		FactKeys.Of(3, 0), FactKeys.Of(5, 1), FactKeys.Of(5, 2), FactKeys.Of(4, 0), FactRecord.Of(6, 0),
-		FactKeys.Of(7, 0),
+		FactKeys.Of(3, 0), FactKeys.Of(5, 1), FactKeys.Of(5, 2), FactKeys.Of(4, 0),
+		FactRecord.Of(6, 0), FactKeys.Of(7, 0),
 	}}
 	for limit, want := range map[object.Revision]Fact{2: {}, 5: FactKeys.Of(5, 1), 6: FactKeys.Of(5, 1)} {
 		if got, ok := past.Newest(limit, FactKeys); got != want || ok != (want != Fact{}) {
@@ -72,8 +72,8 @@ func TestPastNewest(t *testing.T) {
 func TestSegmentFacts(t *testing.T) {
 	now, last := time.UnixMilli(1e12), FactRecord.Of(42, 0xbeef)
 	for keys, want := range map[int64][]Fact{
-		-1: {last}, 0: {last, FactKeys.Of(42, 0)}, 1<<24 - 2: {last, FactKeys.Of(42, 1<<24-2)},
-		1 << 24: {last},
+		-1: {last}, 0: {last, FactKeys.Of(42, 0)},
+		1<<24 - 2: {last, FactKeys.Of(42, 1<<24-2)}, 1 << 24: {last},
 	} {
 		id := NewSegmentID(now, last, last, keys)
 		got := SegmentFacts(object.Segment{ID: id, First: 42, Last: 42})

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// An ContradictionError is evidence of two histories. They may have parted before Revision. It names no key,
+// A ContradictionError is evidence of two histories. They may have parted before Revision. It names no key,
 // because the results of verifications are stored without encryption.
 type ContradictionError struct {
 	Revision revision.Revision
@@ -34,7 +34,7 @@ type Overlap struct {
 	cut    bool // the last revision may have more events
 }
 
-// An event has a hash of its value, which also tells a deletion from a put.
+// An overlapEvent has a hash of its value, which also tells a deletion from a put.
 type overlapEvent struct {
 	at    revision.Revision
 	sub   int64
@@ -53,7 +53,7 @@ func (o *Overlap) Add(r revision.Record) {
 	}
 }
 
-// Compare returns an [*ContradictionError] unless the file has the same records, apart from those that a
+// Compare returns a [*ContradictionError] unless the file has the same records, apart from those that a
 // compaction may have removed.
 func (o *Overlap) Compare(ctx context.Context, f *dbfile.File) error {
 	_, compact, err := f.Revisions()
@@ -87,7 +87,9 @@ func (o *Overlap) Compare(ctx context.Context, f *dbfile.File) error {
 	case err != nil:
 		return err
 	case i >= 0 && o.events[i].at > other:
-		return &ContradictionError{o.events[i].at, "is missing from the snapshot: etcd has lost keys without deletions"}
+		return &ContradictionError{
+			o.events[i].at, "is missing from the snapshot: etcd has lost keys without deletions",
+		}
 	case other != 0:
 		return &ContradictionError{other, "has other changes than the snapshot"}
 	}

@@ -76,7 +76,10 @@ func (w writer) audit(ago time.Duration, flags ...string) {
 	signer, err := w.repo.Trust().Signer()
 	w.check(err)
 	at := time.Now().Add(-ago)
-	e := coord.AuditEntry{Started: at.Add(-time.Hour), Host: "m", User: "root", Steward: "old", Command: "backup create", Flags: flags}
+	e := coord.AuditEntry{
+		Started: at.Add(-time.Hour), Host: "m", User: "root", Steward: "old",
+		Command: "backup create", Flags: flags,
+	}
 	w.check(coord.AppendAudit(w.Context(), w.repo.Documents(), e, at.Add(time.Second), signer))
 }
 

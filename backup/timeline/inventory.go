@@ -133,7 +133,7 @@ func (inv *Inventory) WholeHistory(ctx context.Context) (*History, error) {
 	return ReadHistory(ctx, inv.Repo, inv.Catalog)
 }
 
-// UsersChanges is UsersChanges, which it reads once for all searches of a listing.
+// UsersChanges is the function [UsersChanges], whose result it reads once for all searches of a listing.
 func (inv *Inventory) UsersChanges(ctx context.Context, t object.Timeline) ([]UsersChange, error) {
 	first := carriedBy(inv.Repo)
 	first.mu.Lock()

@@ -41,8 +41,8 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func TestListingFails(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
-	s.backUp(lineA1, 50, 2)
-	s.backUp(lineA2, 3, 1)
+	s.backUp(a1, 50, 2)
+	s.backUp(a2, 3, 1)
 	for name, call := range map[string]func() error{
 		"Take":       func() error { return errorOf(TakeInventory(ctx, s.repo)) },
 		"OfBackups":  func() error { return errorOf(InventoryOfBackups(ctx, s.repo)) },
@@ -55,13 +55,13 @@ func TestListingFails(t *testing.T) {
 func TestManifestFails(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	s := newSite(t, m1.Policy())
-	s.backUp(lineA1, 40, 3)
-	s.backUp(lineA1, 50, 2)
+	s.backUp(a1, 40, 3)
+	s.backUp(a1, 50, 2)
 	eachFailure(t, s, func() func() error {
 		inv := s.take()
 		return func() error { return errorOf(inv.PerTimeline(t.Context())) }
 	})
-	s.stranger().backUp(lineA1, 60, 1)
+	s.stranger().backUp(a1, 60, 1)
 	eachFailure(t, s, func() func() error {
 		inv := s.take()
 		return func() error { return errorOf(inv.Default(t.Context())) }
@@ -71,11 +71,11 @@ func TestManifestFails(t *testing.T) {
 // TestCompareFails: neither store's silence makes a break, or hides one.
 func TestCompareFails(t *testing.T) {
 	first, copied := newSite(t, nil), newSite(t, nil)
-	copied.backUp(lineA1, 50, 10)
-	copied.mark(lineA1, 50, 10)
-	first.backUp(lineA1, 60, 2)
-	first.backUp(lineA1, 70, 1)
-	first.mark(lineA1, 70, 1)
+	copied.backUp(a1, 50, 10)
+	copied.mark(a1, 50, 10)
+	first.backUp(a1, 60, 2)
+	first.backUp(a1, 70, 1)
+	first.mark(a1, 70, 1)
 	for _, failing := range []site{first, copied} {
 		eachFailure(t, failing, func() func() error {
 			ours, theirs := first.take(), copied.take()
@@ -88,8 +88,8 @@ func TestCompareFails(t *testing.T) {
 func TestCompareUntrusted(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	first, copied := newSite(t, m1.Policy(m1)), newSite(t, m1.Policy(m1))
-	first.backUp(lineA1, 5, 1)
-	copied.stranger().backUp(lineA1, 50, 2)
+	first.backUp(a1, 5, 1)
+	copied.stranger().backUp(a1, 50, 2)
 	got, err := first.take().Compare(t.Context(), copied.take())
 	if !errors.Is(err, trust.ErrUntrusted) || got.Cause != "" {
 		t.Errorf("got %+v, %v", got, err)
@@ -99,17 +99,17 @@ func TestCompareUntrusted(t *testing.T) {
 // TestEndWithoutMarks: a role that cannot read marks still learns where a timeline ends.
 func TestEndWithoutMarks(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
-	s.backUp(lineA1, 50, 9)
-	key := "main/" + coord.RecordedKey(lineA1)
+	s.backUp(a1, 50, 9)
+	key := "main/" + coord.RecordedKey(a1)
 	s.store.failures = map[string]error{key: errSilent}
 	inv := s.take()
 	must(inv.End(ctx, must(inv.Default(ctx)))) // a mark that was not listed is not requested
 	s.store.failures = nil
-	s.mark(lineA1, 50, 1)
+	s.mark(a1, 50, 1)
 	s.store.failures = map[string]error{key: &store.Error{Op: "get", Key: key, Kind: store.Denied, Err: io.EOF}}
 	inv = s.take()
 	end := must(inv.End(ctx, must(inv.Default(ctx))))
-	if end.Timeline != lineA1 || end.Revision != 50 || end.Keys != 7 || !end.Time.Equal(hoursAgo(9)) {
+	if end.Timeline != a1 || end.Revision != 50 || end.Keys != 7 || !end.Time.Equal(hoursAgo(9)) {
 		t.Errorf("got %+v, want the snapshot's end", end)
 	}
 }
@@ -126,7 +126,7 @@ func TestHugeManifests(t *testing.T) {
 	var keys []string
 	const mib = 1 << 20
 	for i, size := range []int{4 * mib, 4 * mib, 4 * mib, 4 * mib, 1, 5 * mib} {
-		keys = append(keys, object.ManifestKey(lineA1, object.Revision(i), object.NewSnapshotID(began)))
+		keys = append(keys, object.ManifestKey(a1, object.Revision(i), object.NewSnapshotID(began)))
 		repotest.PutRaw(t, s.repo.Store(), keys[i], bytes.Repeat([]byte{'x'}, size))
 	}
 	var requests []int

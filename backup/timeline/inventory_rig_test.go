@@ -21,10 +21,6 @@ import (
 )
 
 var (
-	lineA1 = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
-	lineA2 = object.Timeline{Cluster: repotest.ClusterA, Cut: 2}
-	lineB1 = object.Timeline{Cluster: repotest.ClusterB, Cut: 1}
-
 	began = time.Now().Truncate(time.Second)
 
 	errSilent = errors.New("no answer")
@@ -124,7 +120,7 @@ func (s site) record(t object.Timeline, first, last object.Revision, hours int) 
 // litter adds unsigned segments from revision 2 on.
 func (s site) litter(n object.Revision) {
 	for rev := range n {
-		key := object.SegmentKey(lineA1, rev+2, rev+2, object.NewSnapshotID(hoursAgo(2)), false)
+		key := object.SegmentKey(a1, rev+2, rev+2, object.NewSnapshotID(hoursAgo(2)), false)
 		path := filepath.Join(s.dir, "main", key)
 		must(0, os.MkdirAll(filepath.Dir(path), 0o700))
 		must(0, os.WriteFile(path, make([]byte, 200), 0o600))
@@ -138,8 +134,7 @@ func (s site) mark(t object.Timeline, rev object.Revision, hours int) {
 
 func (s site) restoreAsB(hours int) {
 	must(0, s.repo.AddSuccessor(s.Context(), repo.Successor{
-		ClusterID: lineB1.Cluster, Timeline: lineA1, Revision: 50, NewRevision: 1000,
-		Restored: hoursAgo(hours),
+		ClusterID: b1.Cluster, Timeline: a1, Revision: 50, NewRevision: 1000, Restored: hoursAgo(hours),
 	}))
 }
 

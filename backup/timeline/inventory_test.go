@@ -33,27 +33,27 @@ func TestInventoryDefault(t *testing.T) {
 		events           func(s site)
 		unpinned, pinned string
 	}{
-		"a later one":       {func(s site) { s.backUp(lineA1, 60, 1) }, "60", "60"},
-		"a fast clock":      {func(s site) { s.backUp(lineA1, 40, -9) }, "50", "50"},
-		"a slow clock":      {func(s site) { s.backUp(lineA1, 60, 99) }, "60", "60"},
-		"a break":           {func(s site) { s.backUp(lineA2, 3, 1) }, "50", "50"},
-		"an accepted break": {func(s site) { s.backUp(lineA2, 3, 1); s.accept(lineA2) }, "3", "3"},
-		"an old file":       {func(s site) { s.importFile(lineA2, 3, 1) }, "50", "50"},
-		"a restore":         {func(s site) { s.restoreAsB(2); s.backUp(lineB1, 1000, 1) }, "1000", "1000"},
-		"damage":            {func(s site) { s.damage(s.backUp(lineA1, 60, 1)) }, "60 damaged", "50"},
-		"a stranger":        {func(s site) { s.stranger().backUp(lineA1, 60, 1) }, "60 untrusted", "50"},
-		"an old stranger":   {func(s site) { s.stranger().backUp(lineA1, 40, 20) }, "50", "50"},
+		"a later one":       {func(s site) { s.backUp(a1, 60, 1) }, "60", "60"},
+		"a fast clock":      {func(s site) { s.backUp(a1, 40, -9) }, "50", "50"},
+		"a slow clock":      {func(s site) { s.backUp(a1, 60, 99) }, "60", "60"},
+		"a break":           {func(s site) { s.backUp(a2, 3, 1) }, "50", "50"},
+		"an accepted break": {func(s site) { s.backUp(a2, 3, 1); s.accept(a2) }, "3", "3"},
+		"an old file":       {func(s site) { s.importFile(a2, 3, 1) }, "50", "50"},
+		"a restore":         {func(s site) { s.restoreAsB(2); s.backUp(b1, 1000, 1) }, "1000", "1000"},
+		"damage":            {func(s site) { s.damage(s.backUp(a1, 60, 1)) }, "60 damaged", "50"},
+		"a stranger":        {func(s site) { s.stranger().backUp(a1, 60, 1) }, "60 untrusted", "50"},
+		"an old stranger":   {func(s site) { s.stranger().backUp(a1, 40, 20) }, "50", "50"},
 		"damage after a break": {
-			func(s site) { s.backUp(lineA2, 3, 2); s.damage(s.backUp(lineA2, 4, 1)) }, "50", "50",
+			func(s site) { s.backUp(a2, 3, 2); s.damage(s.backUp(a2, 4, 1)) }, "50", "50",
 		},
 		"a restored cluster's only manifest is damaged": {
-			func(s site) { s.restoreAsB(2); s.damage(s.backUp(lineB1, 1000, 1)) }, "1000 damaged", "50",
+			func(s site) { s.restoreAsB(2); s.damage(s.backUp(b1, 1000, 1)) }, "1000 damaged", "50",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m1 := repotest.NewHost(t, "m1")
 			s := newSite(t, m1.Policy())
-			s.backUp(lineA1, 50, 10)
+			s.backUp(a1, 50, 10)
 			c.events(s)
 			for p, want := range map[*trust.Policy]string{m1.Policy(): c.unpinned, m1.Policy(m1): c.pinned} {
 				if got := describe(must(s.as(p).take().Newest(t.Context(), object.Timeline{}))); got != want {
@@ -72,11 +72,11 @@ func TestInventoryUntrusted(t *testing.T) {
 	if _, err := s.take().PerTimeline(ctx); !errors.Is(err, ErrNoBackup) {
 		t.Errorf("without backups: %v", err)
 	}
-	foreign, pinned := s.stranger().backUp(lineA1, 60, 1), s.as(m1.Policy(m1))
+	foreign, pinned := s.stranger().backUp(a1, 60, 1), s.as(m1.Policy(m1))
 	if _, err := pinned.take().PerTimeline(ctx); !errors.Is(err, trust.ErrUntrusted) {
 		t.Errorf("without trusted backups: %v", err)
 	}
-	own := s.backUp(lineA1, 50, 2)
+	own := s.backUp(a1, 50, 2)
 	if advice := fail.HintOf(must(s.take().Default(ctx)).Problem); !strings.Contains(advice, string(own.ID)) {
 		t.Errorf("the hint %q lacks %s", advice, own.ID)
 	}
@@ -98,9 +98,9 @@ func TestInventoryUntrusted(t *testing.T) {
 func TestOneListing(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
 	all := []*object.Manifest{
-		s.backUp(lineA1, 40, 5), s.backUp(lineA1, 50, 4), s.backUp(lineB1, 7, 3), s.backUp(lineA2, 3, 2),
+		s.backUp(a1, 40, 5), s.backUp(a1, 50, 4), s.backUp(b1, 7, 3), s.backUp(a2, 3, 2),
 	}
-	s.mark(lineA1, 50, 4)
+	s.mark(a1, 50, 4)
 	clear(s.store.asked)
 	first := s.take()
 	must(UnattendedRepo(ctx, first.Repo))
@@ -118,8 +118,8 @@ func TestOneListing(t *testing.T) {
 		if must(inv.WholeHistory(ctx)) != first.History || !inv.Unattended {
 			t.Error("the history is not shared")
 		}
-		if got := describe(must(inv.Newest(ctx, lineB1))); got != "7" {
-			t.Errorf("the newest of %s is %s", lineB1, got)
+		if got := describe(must(inv.Newest(ctx, b1))); got != "7" {
+			t.Errorf("the newest of %s is %s", b1, got)
 		}
 	}
 	for _, key := range []string{"", keyOf(all[0]), keyOf(all[1]), keyOf(all[2]), keyOf(all[3])} {
@@ -127,8 +127,8 @@ func TestOneListing(t *testing.T) {
 			t.Errorf("%d requests for %q, want 1", n, key)
 		}
 	}
-	s.mark(lineA1, 55, 1)
-	if mark, _, _ := first.Repo.Marks().Recorded(ctx, lineA1); mark.Highest != 55 {
+	s.mark(a1, 55, 1)
+	if mark, _, _ := first.Repo.Marks().Recorded(ctx, a1); mark.Highest != 55 {
 		t.Errorf("a mark was not read again: %+v", mark)
 	}
 	part := must(first.Repo.Store().Get(ctx, keyOf(all[0]), 0, 1))
@@ -142,18 +142,18 @@ func TestOneListing(t *testing.T) {
 func TestListed(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
 	s.litter(600)
-	s.backUp(lineA1, 590, 1)
+	s.backUp(a1, 590, 1)
 	must(0, repo.RenewSummary(ctx, s.repo, must(ListedCatalog(ctx, s.repo, 0))))
 	inv := s.take()
-	skipped := inv.Catalog.Summarized(lineA1)
+	skipped := inv.Catalog.Summarized(a1)
 	if skipped == 0 || must(ListedCatalog(ctx, inv.Repo, skipped+1)) != inv.Catalog {
 		t.Fatalf("listed again above revision %d", skipped)
 	}
-	if got := must(ListedCatalog(ctx, inv.Repo, skipped)).Summarized(lineA1); got >= skipped {
+	if got := must(ListedCatalog(ctx, inv.Repo, skipped)).Summarized(a1); got >= skipped {
 		t.Errorf("revision %d is still from the summary", got)
 	}
 	whole := must(ListedCatalog(ctx, inv.Repo, 0))
-	if whole.Summarized(lineA1) > 0 || whole != must(ListedCatalog(ctx, inv.Repo, 0)) {
+	if whole.Summarized(a1) > 0 || whole != must(ListedCatalog(ctx, inv.Repo, 0)) {
 		t.Error("the whole log is not listed once")
 	}
 }
@@ -163,13 +163,13 @@ func TestThinOut(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	s, overriding := newSite(t, m1.Policy()), m1.Policy(m1)
 	overriding.AllowUnsigned = "a test"
-	s.backUp(lineA1, 1, 3)
+	s.backUp(a1, 1, 3)
 	s.litter(forgedKept + 7)
-	s.record(lineA1, 200, 200, 1)
+	s.record(a1, 200, 200, 1)
 	for p, want := range map[*trust.Policy]int{m1.Policy(): 0, overriding: 0, m1.Policy(m1): 7} {
 		inv := s.as(p).take()
-		if left := repo.CountSegments(inv.Catalog.Segments...); inv.Omitted != want ||
-			left != forgedKept+8-want {
+		left := repo.CountSegments(inv.Catalog.Segments...)
+		if inv.Omitted != want || left != forgedKept+8-want {
 			t.Errorf("%d omitted and %d left, want %d omitted", inv.Omitted, left, want)
 		}
 	}
@@ -198,13 +198,13 @@ func TestShowsFreshness(t *testing.T) {
 			t.Errorf("%s: got %t", what, got)
 		}
 	}
-	file := s.importFile(lineA1, 3, 9)
+	file := s.importFile(a1, 3, 9)
 	expect("a file alone", file, true)
-	expect("a cluster's own", s.backUp(lineA2, 50, 5), true)
-	other := s.backUp(lineB1, 2, 1)
+	expect("a cluster's own", s.backUp(a2, 50, 5), true)
+	other := s.backUp(b1, 2, 1)
 	expect("after a break", other, true)
 	expect("an older file", file, false)
-	s.accept(lineA2)
+	s.accept(a2)
 	expect("dismissed", other, false)
 }
 
@@ -221,27 +221,27 @@ func TestInventoryEnd(t *testing.T) {
 			t.Errorf("got %v, want revision %d at %v", end, rev, at)
 		}
 	}
-	s.backUp(lineA1, 50, 9)
-	s.record(lineA1, 40, 45, 10)
+	s.backUp(a1, 50, 9)
+	s.record(a1, 40, 45, 10)
 	expect(50, hoursAgo(9))
-	s.record(lineA1, 51, 55, 8)
-	s.record(lineA2, 1, 70, 7)
-	s.stranger().record(lineA1, 56, 60, 7)
+	s.record(a1, 51, 55, 8)
+	s.record(a2, 1, 70, 7)
+	s.stranger().record(a1, 56, 60, 7)
 	expect(55, hoursAgo(8))
-	s.mark(lineA1, 55, 6)
+	s.mark(a1, 55, 6)
 	expect(55, hoursAgo(6))
-	s.mark(lineA1, 58, 5)
+	s.mark(a1, 58, 5)
 	expect(55, hoursAgo(8))
 }
 
 // TestInventoryCompare: what a copy with a backup of revision 50 says about a first store.
 func TestInventoryCompare(t *testing.T) {
-	shared, data := repotest.NewManifest(lineA1, 50, hoursAgo(10))
+	shared, data := repotest.NewManifest(a1, 50, hoursAgo(10))
 	membersNamed := func(name string) []object.ClusterMember {
 		return []object.ClusterMember{{Name: name, PeerURLs: []string{"http://" + name + ":2380"}}}
 	}
 	backUpOf := func(s site, member string, rev object.Revision, hours int) {
-		m, data := repotest.NewManifest(lineA1, rev, hoursAgo(hours))
+		m, data := repotest.NewManifest(a1, rev, hoursAgo(hours))
 		m.Source.Members = membersNamed(member)
 		s.put(m, data)
 	}
@@ -250,46 +250,40 @@ func TestInventoryCompare(t *testing.T) {
 		broken, doubt bool
 	}{
 		"the same":             {func(f, _ site) { f.put(shared, data) }, false, false},
-		"pruned since":         {func(f, _ site) { f.backUp(lineA1, 40, 20); f.backUp(lineA1, 60, 1) }, false, false},
-		"idle since":           {func(f, _ site) { f.backUp(lineA1, 50, 1) }, false, false},
-		"its own break":        {func(f, _ site) { f.put(shared, data); f.backUp(lineA2, 1, 1) }, false, false},
-		"its log is lost":      {func(f, c site) { f.put(shared, data); c.record(lineA1, 51, 52, 9) }, false, true},
-		"its log replaces it":  {func(f, _ site) { f.backUp(lineA1, 40, 20); f.record(lineA1, 41, 50, 11) }, false, false},
-		"rolled back":          {func(f, _ site) { f.backUp(lineA1, 40, 20) }, true, true},
-		"an empty etcd":        {func(f, _ site) { f.backUp(lineA1, 1, 1) }, true, true},
-		"which has grown":      {func(f, _ site) { f.backUp(lineA1, 1, 2); f.backUp(lineA1, 90, 1) }, true, false},
-		"another cluster":      {func(f, _ site) { f.backUp(lineB1, 90, 1) }, true, false},
-		"restored here":        {func(f, _ site) { f.restoreAsB(2); f.backUp(lineB1, 1000, 1) }, false, false},
-		"restored from a copy": {func(f, c site) { c.restoreAsB(2); f.backUp(lineB1, 1000, 1) }, false, false},
-		"accepted":             {func(f, _ site) { f.backUp(lineA1, 5, 2); f.backUp(lineA2, 1, 1); f.accept(lineA2) }, false, false},
-		"damaged":              {func(f, _ site) { f.damage(f.backUp(lineA1, 1, 1)) }, false, false},
+		"pruned since":         {func(f, _ site) { f.backUp(a1, 40, 20); f.backUp(a1, 60, 1) }, false, false},
+		"idle since":           {func(f, _ site) { f.backUp(a1, 50, 1) }, false, false},
+		"its own break":        {func(f, _ site) { f.put(shared, data); f.backUp(a2, 1, 1) }, false, false},
+		"its log is lost":      {func(f, c site) { f.put(shared, data); c.record(a1, 51, 52, 9) }, false, true},
+		"its log replaces it":  {func(f, _ site) { f.backUp(a1, 40, 20); f.record(a1, 41, 50, 11) }, false, false},
+		"rolled back":          {func(f, _ site) { f.backUp(a1, 40, 20) }, true, true},
+		"an empty etcd":        {func(f, _ site) { f.backUp(a1, 1, 1) }, true, true},
+		"which has grown":      {func(f, _ site) { f.backUp(a1, 1, 2); f.backUp(a1, 90, 1) }, true, false},
+		"another cluster":      {func(f, _ site) { f.backUp(b1, 90, 1) }, true, false},
+		"restored here":        {func(f, _ site) { f.restoreAsB(2); f.backUp(b1, 1000, 1) }, false, false},
+		"restored from a copy": {func(f, c site) { c.restoreAsB(2); f.backUp(b1, 1000, 1) }, false, false},
+		"accepted":             {func(f, _ site) { f.backUp(a1, 5, 2); f.backUp(a2, 1, 1); f.accept(a2) }, false, false},
+		"damaged":              {func(f, _ site) { f.damage(f.backUp(a1, 1, 1)) }, false, false},
 		"a timeline is lost": {
-			func(f, c site) { f.put(shared, data); c.restoreAsB(2); c.backUp(lineB1, 1000, 1) }, true, false,
+			func(f, c site) { f.put(shared, data); c.restoreAsB(2); c.backUp(b1, 1000, 1) }, true, false,
 		},
 		"only the store was lost": {
-			func(f, _ site) {
-				must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began))
-				f.backUp(lineA1, 60, 1)
-			},
+			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.backUp(a1, 60, 1) },
 			false, true,
 		},
 		"copied back into a new repository": {
-			func(f, _ site) {
-				must(0, f.repo.Admit(f.Context(), lineA1.Cluster, began))
-				f.put(shared, data)
-			},
+			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.put(shared, data) },
 			false, false,
 		},
 		"the same members": {func(f, c site) { backUpOf(c, "m1", 55, 9); backUpOf(f, "m1", 90, 1) }, false, false},
 		"other members":    {func(f, c site) { backUpOf(c, "m1", 55, 9); backUpOf(f, "m2", 90, 1) }, true, false},
 		"a new ID for the same members": {func(f, c site) {
 			backUpOf(c, "m1", 55, 9)
-			m, data := repotest.NewManifest(lineB1, 90, hoursAgo(1))
+			m, data := repotest.NewManifest(b1, 90, hoursAgo(1))
 			m.Source.Members = membersNamed("m1")
 			f.put(m, data)
 		}, true, false},
 		"other keys": {func(f, _ site) {
-			m, data := repotest.NewManifest(lineA1, 50, began)
+			m, data := repotest.NewManifest(a1, 50, began)
 			m.Database.Keys++
 			f.put(m, data)
 		}, true, false},
@@ -311,7 +305,7 @@ func TestListedAgain(t *testing.T) {
 	ctx, m1 := t.Context(), repotest.NewHost(t, "m1")
 	s := newSite(t, m1.Policy(m1))
 	s.litter(500)
-	s.backUp(lineA1, 590, 1)
+	s.backUp(a1, 590, 1)
 	inv := s.take()
 	if again := must(InventoryOf(ctx, inv.Repo, inv.Catalog)); again.Omitted != 400 {
 		t.Errorf("%d segments omitted, want 400", again.Omitted)
@@ -347,22 +341,22 @@ func TestCatchUp(t *testing.T) {
 		again         bool
 	}{
 		"nothing":                       {},
-		"a further segment":             {after: func(s site) { s.record(lineA1, 51, 60, 1) }},
-		"a mark that has advanced":      {after: func(s site) { s.mark(lineA1, 60, 1) }},
-		"known timelines":               {before: func(s site) { s.backUp(lineA2, 3, 2); s.backUp(lineB1, 7, 1) }},
-		"a known log without a backup":  {before: func(s site) { s.record(lineA2, 2, 3, 1) }},
-		"a slow clock":                  {before: func(s site) { s.backUp(lineA1, 51, 5); s.backUp(lineA1, 52, 5) }},
+		"a further segment":             {after: func(s site) { s.record(a1, 51, 60, 1) }},
+		"a mark that has advanced":      {after: func(s site) { s.mark(a1, 60, 1) }},
+		"known timelines":               {before: func(s site) { s.backUp(a2, 3, 2); s.backUp(b1, 7, 1) }},
+		"a known log without a backup":  {before: func(s site) { s.record(a2, 2, 3, 1) }},
+		"a slow clock":                  {before: func(s site) { s.backUp(a1, 51, 5); s.backUp(a1, 52, 5) }},
 		"some foreign directories":      {after: foreign(15)},
 		"too many of them":              {after: foreign(16), again: true},
-		"a snapshot":                    {after: func(s site) { s.backUp(lineA1, 60, 1) }, again: true},
-		"the next timeline":             {after: func(s site) { s.record(lineA2, 2, 3, 1) }, again: true},
-		"another cluster":               {after: func(s site) { s.backUp(lineB1, 7, 1) }, again: true},
-		"a timeline with only its mark": {after: func(s site) { s.mark(lineB1, 7, 1) }, again: true},
+		"a snapshot":                    {after: func(s site) { s.backUp(a1, 60, 1) }, again: true},
+		"the next timeline":             {after: func(s site) { s.record(a2, 2, 3, 1) }, again: true},
+		"another cluster":               {after: func(s site) { s.backUp(b1, 7, 1) }, again: true},
+		"a timeline with only its mark": {after: func(s site) { s.mark(b1, 7, 1) }, again: true},
 		"the first snapshot of a log": {
-			func(s site) { s.record(lineA2, 2, 3, 2) }, func(s site) { s.backUp(lineA2, 3, 1) }, true,
+			func(s site) { s.record(a2, 2, 3, 2) }, func(s site) { s.backUp(a2, 3, 1) }, true,
 		},
 		"a timeline that sorts right after a known one": {
-			after: func(s site) { s.backUp(object.Timeline{Cluster: lineA1.Cluster, Cut: 10}, 3, 1) },
+			after: func(s site) { s.backUp(object.Timeline{Cluster: a1.Cluster, Cut: 10}, 3, 1) },
 			again: true,
 		},
 		"a timeline after foreign directories": {
@@ -371,9 +365,9 @@ func TestCatchUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, nil)
-			s.backUp(lineA1, 40, 5)
-			s.backUp(lineA1, 50, 4)
-			s.mark(lineA1, 50, 4)
+			s.backUp(a1, 40, 5)
+			s.backUp(a1, 50, 4)
+			s.mark(a1, 50, 4)
 			if c.before != nil {
 				c.before(s)
 			}

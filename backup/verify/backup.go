@@ -48,9 +48,8 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if o.Boot == nil { // which needs a directory
 		path = s.Unlink()
 	}
-	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities,
-		o.Progress.Stage(stage, m.Object.Size),
-		true); err != nil {
+	progress := o.Progress.Stage(stage, m.Object.Size)
+	if err := rebuild.FetchSnapshot(ctx, o.Repo, m, s.File, o.Identities, progress, true); err != nil {
 		return err
 	}
 	v.Level = coord.LevelDatabase

@@ -69,7 +69,7 @@ func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []coord.RecordedGa
 		return nil
 	}
 	var through object.Revision
-	// first: it may finish before the second listing
+	// The plans come first: one may finish before the second listing.
 	open, _ := retention.PrunePlansOf(l.o.Repo).Unfinished(ctx)
 	for _, p := range open {
 		for _, rm := range p.Segments {

@@ -51,8 +51,7 @@ func (l *logCheck) targets() []target {
 			out[len(out)-1].backup = s.ID
 		} else if p := m.MadeFrom.Proof; p != nil {
 			add(changelog.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV},
-				true,
-				"member %s reported at %s", p.MemberID, p.Time.UTC().Format(time.RFC3339))
+				true, "member %s reported at %s", p.MemberID, p.Time.UTC().Format(time.RFC3339))
 		}
 	}
 	out = slices.DeleteFunc(out, func(t target) bool { return !l.wanted(t.Revision, t.Revision) })
@@ -214,10 +213,8 @@ func (r *roll) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	plan, err := changelog.Cover([]changelog.Snapshot{{
-		Entry: r.base.Entry, Compact: changelog.UnknownCompact,
-	}}, usable,
-		l.timeline, last)
+	base := changelog.Snapshot{Entry: r.base.Entry, Compact: changelog.UnknownCompact}
+	plan, err := changelog.Cover([]changelog.Snapshot{base}, usable, l.timeline, last)
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func reviewResultOf(err error) ReviewResult {
 	return ReviewDamaged
 }
 
-// An ReviewItem is an unsigned backup or segment.
+// A ReviewItem is an unsigned backup or segment.
 type ReviewItem struct {
 	Key      string            `json:"key"`
 	ID       object.SnapshotID `json:"id"`

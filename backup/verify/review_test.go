@@ -119,8 +119,8 @@ func TestReviewLeavesOut(t *testing.T) {
 			first := sign(g, g.openAs(repotest.NewHost(t, "m2").Policy()))
 			g.putBackup(g.old, 5)
 			g.putSegment(g.old, 6)
-			g.check(g.expectReview(ReviewIntact, ReviewDamaged, ReviewLate, ReviewIntact,
-				ReviewLate).Adopt(t.Context()))
+			review := g.expectReview(ReviewIntact, ReviewDamaged, ReviewLate, ReviewIntact, ReviewLate)
+			g.check(review.Adopt(t.Context()))
 			g.check(os.Remove(g.dir + "/main/" + first))
 			g.expectReview(ReviewDamaged, ReviewLate, ReviewLate)
 			g.expectStates(g.own, trust.Trusted, trust.Unsigned, trust.Unsigned, trust.Trusted,

@@ -103,7 +103,8 @@ func (e *NearFilesError) Unwrap() error { return e.Err }
 func (e *NearFilesError) Advice(selecting func(SnapshotID) hint.Text) hint.Text {
 	steps := []hint.Text{e.Otherwise}
 	for _, f := range e.Files {
-		steps = append(steps, hint.F("for the imported file of %s: %s", FormatFileDate(f.Time, f.IsGuess), selecting(f.ID)))
+		date := FormatFileDate(f.Time, f.IsGuess)
+		steps = append(steps, hint.F("for the imported file of %s: %s", date, selecting(f.ID)))
 	}
 	return hint.Join("; ", steps...)
 }

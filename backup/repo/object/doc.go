@@ -6,7 +6,8 @@
 // # Documents
 //
 // [Documents] reads and writes the documents of a repository: JSON with a checksum and, where hosts have
-// keys, a signature. [Seal] and [Unseal] encode and check one.
+// keys, a signature. [Seal] and [Unseal] encode and check one. An intact document of a newer version whose
+// signature counts is refused by name (see [Refusal]): it is neither skipped nor called damage.
 //
 // # Segments and indexes
 //

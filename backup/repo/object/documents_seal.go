@@ -14,7 +14,8 @@ import (
 
 // A sealed document is a JSON object whose first field is its format ("etcd-steward/<kind>/<version>") and
 // whose last is a checksum: the SHA-256 of the whole document with zeros for the checksum's 64 digits. So
-// sha256sum and sed detect every changed byte, also in an unknown format. For signatures, see signature.go.
+// sha256sum and sed detect every changed byte, also in an unknown format. For signatures, see
+// documents_signature.go.
 
 const (
 	formatPrefix = "etcd-steward/"

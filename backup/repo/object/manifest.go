@@ -24,7 +24,7 @@ type Manifest struct {
 	Object   DataObject `json:"object"`
 	// MadeFrom is set if the snapshot was not streamed from a member but made offline.
 	MadeFrom *MadeFrom `json:"made_from,omitempty"`
-	// RetainUntil is when the requested DataObject Lock ends; zero without one.
+	// RetainUntil is when the requested Object Lock ends; zero without one.
 	RetainUntil time.Time `json:"retain_until,omitzero"`
 
 	// Signed is who signed a stored manifest, and Signature is for its copies. Both are zero for a new one.

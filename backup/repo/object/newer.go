@@ -15,8 +15,8 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// raised has the highest version that this program reads of each kind, unless that is 1.
-var raised = map[string]int{"kit": 2, "signers": 4}
+// highestVersions has the highest version that this program reads of each kind of document, unless that is 1.
+var highestVersions = map[string]int{"kit": 2, "signers": 4}
 
 // leftToReader are the kinds that a read never refuses. Any writer can claim one of them under any key, so
 // only Unseal, which knows the kind of the key, can tell that it is newer.
@@ -28,9 +28,10 @@ var leftToReader = []string{
 }
 
 var (
-	formatLine = regexp.MustCompile(`^\{\n  "format": "` + formatPrefix + `([a-z-]{1,40})/([1-9][0-9]{0,8})",\n`)
-	// ofVerifiers matches the keys under which a verifier's signature counts.
-	ofVerifiers = regexp.MustCompile(`^coordination/(verified|drills|identities)/`)
+	// documentStart matches the first field of a sealed document, and captures its kind and its version.
+	documentStart = regexp.MustCompile(`^\{\n  "format": "` + formatPrefix + `([a-z-]{1,40})/([1-9][0-9]{0,8})",\n`)
+	// verifierKeys matches the keys under which a verifier's signature counts.
+	verifierKeys = regexp.MustCompile(`^coordination/(verified|drills|identities)/`)
 )
 
 func newerFormat(kind string, version, known int) error {
@@ -59,7 +60,7 @@ func ExceptRefusal(err error) error {
 // CheckVersion returns a Refusal for an intact document of a newer version whose signature counts. The store
 // has received it at a time; zero if that is unknown. Every read passes here.
 func (d *Documents) CheckVersion(ctx context.Context, key string, doc []byte, at time.Time) (refusal error) {
-	if err := Newer(doc); err != nil && d.counts(ctx, key, doc, at) {
+	if err := Newer(doc); err != nil && d.signatureCounts(ctx, key, doc, at) {
 		refusal = Refusal(fmt.Errorf("%s: %w", key, err))
 	}
 	d = cmp.Or(d.origin, d)
@@ -73,25 +74,27 @@ func (d *Documents) CheckVersion(ctx context.Context, key string, doc []byte, at
 
 // Newer returns ErrNewerFormat for an intact document of a newer version, whoever signed it.
 func Newer(doc []byte) error {
-	format := formatLine.FindSubmatch(doc)
+	format := documentStart.FindSubmatch(doc)
 	if format == nil {
 		return nil
 	}
 	kind := string(format[1])
 	version, _ := strconv.Atoi(string(format[2])) // it has at most nine digits
-	known := cmp.Or(raised[kind], 1)
+	known := cmp.Or(highestVersions[kind], 1)
 	if version > known && !slices.Contains(leftToReader, kind) && checkSeal(doc) == nil {
 		return newerFormat(kind, version, known)
 	}
 	return nil
 }
 
-func (d *Documents) counts(ctx context.Context, key string, doc []byte, at time.Time) bool {
+// signatureCounts reports whether the policy believes a document's signer in the role that its key needs.
+// Without a policy, every document counts.
+func (d *Documents) signatureCounts(ctx context.Context, key string, doc []byte, at time.Time) bool {
 	if d.Trust == nil {
 		return true
 	}
 	role := trust.Host
-	if ofVerifiers.MatchString(key) {
+	if verifierKeys.MatchString(key) {
 		role = trust.Verifier
 	}
 	v, _ := d.Judge(ctx, role, key, doc, at)

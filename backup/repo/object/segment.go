@@ -35,7 +35,7 @@ type Segment struct {
 // A Fold makes one Segment stand for many, so that a long change log needs little memory. Its members follow
 // each other in one directory without a gap or an overlap, their IDs ascend, and they agree in encryption,
 // signer and Copied. The Time of each is that of its ID. The Segment has their revisions, their total size,
-// the ID of the last one and the latest Modified. Its Key names no object. See package fold.
+// the ID of the last one and the latest Modified. Its Key names no object. See repo.FoldSequences.
 type Fold struct {
 	FirstID SnapshotID
 	// The keys of the members are between After and Before, both excluded.
@@ -189,9 +189,8 @@ func ProofOf(s Segment) (SegmentProof, bool) {
 const (
 	// indexDirectory sorts before the days of the log. Daemons keep listing what follows the newest segment,
 	// and would otherwise download the names of all indexes each time.
-	indexDirectory       = "/changes/0-index/"
-	indexEnding          = ".idx.zst"
-	indexedSegmentEnding = ".chg.zst"
+	indexDirectory = "/changes/0-index/"
+	indexEnding    = ".idx.zst"
 )
 
 // IndexPrefix returns the directory of a timeline's indexes.
@@ -203,7 +202,7 @@ func IsIndexKey(key string) bool { return strings.Contains(key, indexDirectory) 
 // IndexKey returns the name of an index, without a proof.
 func IndexKey(x Segment) string {
 	key := SegmentKey(x.Timeline, x.First, x.Last, x.ID, x.Encrypted)
-	return IndexPrefix(x.Timeline) + strings.Replace(path.Base(key), indexedSegmentEnding, indexEnding, 1)
+	return IndexPrefix(x.Timeline) + strings.Replace(path.Base(key), segmentEnding, indexEnding, 1)
 }
 
 // ParseIndexKey is the inverse of IndexKey, and also accepts a name with a proof.
@@ -215,7 +214,8 @@ func ParseIndexKey(key string) (Segment, error) {
 	}
 	const idLength = 26
 	day := SnapshotID(fields[2][:min(idLength, len(fields[2]))]).Time().Format("2006-01-02")
-	x, err := ParseSegmentKey(timeline + "/changes/" + day + "/" + strings.Replace(name, indexEnding, indexedSegmentEnding, 1))
+	name = strings.Replace(name, indexEnding, segmentEnding, 1)
+	x, err := ParseSegmentKey(timeline + "/changes/" + day + "/" + name)
 	x.Key = key
 	return x, err
 }

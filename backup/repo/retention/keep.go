@@ -40,7 +40,8 @@ type Keep struct {
 
 // stem returns the part of the object's name that the signature covers.
 func (k Keep) stem() string {
-	return keepPrefix + string(k.ID) + "-" + k.Until.UTC().Format(keepTimeLayout) + "-" + k.At.UTC().Format(keepTimeLayout)
+	until, at := k.Until.UTC().Format(keepTimeLayout), k.At.UTC().Format(keepTimeLayout)
+	return keepPrefix + string(k.ID) + "-" + until + "-" + at
 }
 
 func (k Keep) signedText(d *object.Documents) []byte { return []byte(d.SignedKey(k.stem()) + "\n") }

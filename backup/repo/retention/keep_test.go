@@ -11,11 +11,9 @@ import (
 	"etcd-steward/integration/repotest"
 )
 
-const keepDay = 24 * time.Hour
-
 var (
 	keepNow = repotest.Day
-	id      = object.NewSnapshotID(keepNow.Add(-keepDay))
+	id      = object.NewSnapshotID(keepNow.Add(-day))
 )
 
 func must[T any](v T, err error) T {
@@ -54,8 +52,8 @@ func TestWritesNeverShortenKeep(t *testing.T) {
 		writers := []*object.Documents{d, as(d, m2.Policy()), as(d, repotest.NewHost(t, "x").Policy())}
 		var want time.Time
 		for range 8 {
-			k, by := Keep{ID: id, At: keepNow, Until: keepNow.AddDate(0, 0, 1+random.IntN(400))},
-				random.IntN(3)
+			k := Keep{ID: id, At: keepNow, Until: keepNow.AddDate(0, 0, 1+random.IntN(400))}
+			by := random.IntN(3)
 			if put(t, writers[by], k); by < 2 && k.Until.After(want) {
 				want = k.Until
 			}
@@ -74,7 +72,7 @@ func TestWritesNeverShortenKeep(t *testing.T) {
 // TestKeepNameIsSigned changes each character of a name, and moves the name to another cluster.
 func TestKeepNameIsSigned(t *testing.T) {
 	d, _ := newStore(t)
-	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(keepDay)})
+	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(day)})
 	key := repotest.KeysOf(t, d.Store)[0]
 	if _, ok := parseKeepKey(&object.Documents{Cluster: "other"}, key); ok {
 		t.Error("it counts for another cluster")
@@ -111,10 +109,10 @@ func TestWhoseKeepCounts(t *testing.T) {
 		"not on the roster":               {roster(m1), keepNow, false},
 		"revoked before":                  {pinned(keepNow.Add(-time.Hour)), keepNow, false},
 		"revoked before it was rewritten": {pinned(keepNow.Add(time.Hour)), keepNow, true},
-		"dated before a revoked backup":   {pinned(keepNow.Add(-2 * keepDay)), keepNow.Add(-3 * keepDay), false},
+		"dated before a revoked backup":   {pinned(keepNow.Add(-2 * day)), keepNow.Add(-3 * day), false},
 	} {
 		d := &object.Documents{Store: repotest.StoreOf(t), Cluster: "main", Trust: c.policy}
-		put(t, as(d, m2.Policy()), Keep{ID: id, At: c.at, Until: keepNow.Add(keepDay)})
+		put(t, as(d, m2.Policy()), Keep{ID: id, At: c.at, Until: keepNow.Add(day)})
 		if got := !endOf(t, d).IsZero(); got != c.counts || got == (len(d.Ignored()) > 0) {
 			t.Errorf("%s: it counts: %t; ignored: %v", name, got, d.Ignored())
 		}
@@ -130,20 +128,21 @@ func TestKeepNote(t *testing.T) {
 			t.Errorf("got %+v, want %q, lost: %t", kept, text, lost)
 		}
 	}
-	put(t, d, Keep{ID: id, At: keepNow.Add(-time.Hour), Until: keepNow.Add(90 * keepDay), Note: "before 1.35"})
+	put(t, d, Keep{ID: id, At: keepNow.Add(-time.Hour), Until: keepNow.Add(90 * day), Note: "before 1.35"})
 	key := repotest.KeysOf(t, d.Store)[0]
 	original := repotest.GetRaw(t, d.Store, key)
-	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(180 * keepDay)})
+	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(180 * day)})
 	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow, Note: "ended"})
 	want("before 1.35", false)
 	for _, doc := range [][]byte{
-		nil, repotest.Reseal(t, original, "1.35", "1.36"), must(object.Seal(keepKind, keepFormat, keepNote{"unsigned"})),
+		nil, repotest.Reseal(t, original, "1.35", "1.36"),
+		must(object.Seal(keepKind, keepFormat, keepNote{"unsigned"})),
 		must(as(d, m2.Policy()).Seal(key, keepKind, keepFormat, keepNote{"of another master"})),
 		must(d.Seal(key, keepKind, keepFormat, keepNote{strings.Repeat("x", KeepNoteMax+1)})),
 	} {
 		repotest.PutRaw(t, d.Store, key, doc)
 		want("", true)
 	}
-	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(keepDay), Note: "before 1.36"})
+	put(t, d, Keep{ID: id, At: keepNow, Until: keepNow.Add(day), Note: "before 1.36"})
 	want("before 1.36", false)
 }

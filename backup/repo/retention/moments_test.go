@@ -193,7 +193,7 @@ func randomHistory(rng *rand.Rand) history {
 	return h
 }
 
-// checkMoments compares the restore points before and after, with the rules of package cover.
+// checkMoments compares the restore points before and after, with the rules of package changelog.
 func checkMoments(t *testing.T, p Policy, ds []Decision, segs []SegmentDecision) (removed int) {
 	t.Helper()
 	var all, stay []object.Segment

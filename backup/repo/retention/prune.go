@@ -36,7 +36,7 @@ type Removed struct {
 	Bytes int64             `json:"bytes"`
 	// Gone is set if none of its objects remains (in a bucket with versions, no current one).
 	Gone bool `json:"gone"`
-	// LockedUntil is when its Object Lock ends, and KeptBackup why it was not removed.
+	// LockedUntil is when its Object Lock ends, and Kept why it was not removed.
 	LockedUntil time.Time `json:"locked_until,omitzero"`
 	Kept        string    `json:"kept,omitempty"`
 }
@@ -191,8 +191,8 @@ func (ps PrunePlans) deleteUnlocked(ctx context.Context, key string, res *Remove
 	return false, nil
 }
 
-// RemovalObstacle returns why a backup whose manifest is read with this error is never removed; "" if it can be. Such a
-// manifest may state a lock.
+// RemovalObstacle returns why a backup whose manifest is read with this error is never removed; "" if it can
+// be. Such a manifest may state a lock.
 func RemovalObstacle(err error) string {
 	switch {
 	case errors.Is(err, object.ErrNewerFormat):
@@ -287,11 +287,11 @@ const planAge = 30 * 24 * time.Hour
 
 // Expire removes old finished plans, unless the store forbids that.
 func (ps PrunePlans) Expire(ctx context.Context, now time.Time) error {
-	finished, err := object.ListNamed(ctx, ps.docs, prunedPrefix,
-		func(key string) (object.SnapshotID, error) {
-			return object.ParseDocumentKey(key, prunedPrefix, object.ParseSnapshotID,
-				func(id object.SnapshotID) string { return prunedKey(string(id)) })
-		})
+	parse := func(key string) (object.SnapshotID, error) {
+		return object.ParseDocumentKey(key, prunedPrefix, object.ParseSnapshotID,
+			func(id object.SnapshotID) string { return prunedKey(string(id)) })
+	}
+	finished, err := object.ListNamed(ctx, ps.docs, prunedPrefix, parse)
 	if err != nil {
 		return err
 	}
