@@ -11,8 +11,8 @@ func TestModel(t *testing.T) {
 	members := []probe.Member{{ID: 1, Name: "m1"}, {ID: 2, Name: "m2"}, {ID: 3, Name: "m3"}, {ID: 4, Name: "m4"}}
 	says := func(id, leader uint64, version string) probe.Answer {
 		return probe.Answer{
-			MemberID: id, ClusterID: 7, Leader: leader, Version: version, Quorum: leader != 0,
-			Members: members,
+			MemberID: id, ClusterID: 7, Version: version,
+			Leader: leader, Quorum: leader != 0, Members: members,
 		}
 	}
 	v := &probe.View{Answers: []probe.Answer{says(1, 1, "3.6.4"), says(2, 1, "3.5.29"), says(3, 0, "3.6.4")}}

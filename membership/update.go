@@ -74,9 +74,9 @@ func (d *draft) readdress(m Member, urls string, listens bool) {
 		Text: fmt.Sprintf("update the peer URL of %s to %s", m.Short(), urls),
 	}
 	listen := plan.Step{
-		Action: ActionReaddress, Party: PartyOf(m.Spec), After: []string{ActionUpdateMember},
-		Optional: listens,
-		Text:     "write the address into etcd's configuration, and restart etcd",
+		Action: ActionReaddress, Party: PartyOf(m.Spec),
+		After: []string{ActionUpdateMember}, Optional: listens,
+		Text: "write the address into etcd's configuration, and restart etcd",
 	}
 	alone := d.cluster.model.State().Voters == 1
 	if listens || m.Learner || alone {

@@ -75,16 +75,16 @@ const hiddenReady = 15 * time.Second
 // A ReadyPoller asks one API server repeatedly. The zero value is ready to use.
 type ReadyPoller struct{ hiddenSince time.Time }
 
-// Ask is like the function [AskAPIServer], but also accepts a server that has denied access for some time.
+// Ask is like [AskAPIServer], but also accepts a server that has denied access for some time.
 // One denial proves nothing: every API server denies access until it has loaded its RBAC roles.
-func (g *ReadyPoller) Ask(ctx context.Context, m *Machine, w *Workload) error {
+func (p *ReadyPoller) Ask(ctx context.Context, m *Machine, w *Workload) error {
 	err := AskAPIServer(ctx, m, w)
 	switch {
 	case !errors.Is(err, ErrReadyzHidden):
-		g.hiddenSince = time.Time{}
-	case g.hiddenSince.IsZero():
-		g.hiddenSince = time.Now()
-	case time.Since(g.hiddenSince) > hiddenReady:
+		p.hiddenSince = time.Time{}
+	case p.hiddenSince.IsZero():
+		p.hiddenSince = time.Now()
+	case time.Since(p.hiddenSince) > hiddenReady:
 		return nil
 	}
 	return err

@@ -29,9 +29,9 @@ const maxStarterWarnings = 8
 func CheckStarters(m *Machine, e *Workload) (warnings []string, err error) {
 	var reasons []string
 	var commands []hint.Text
-	for _, s := range slices.Concat(containerStarters(m, e), renewalStarters(m), upgradeStarters(m),
-		jobStarters(m, e),
-		missedStarters(m)) {
+	all := slices.Concat(containerStarters(m, e), renewalStarters(m), upgradeStarters(m),
+		jobStarters(m, e), missedStarters(m))
+	for _, s := range all {
 		if s.defeats {
 			reasons, commands = append(reasons, s.what), append(commands, s.disable)
 		} else {
@@ -186,7 +186,7 @@ func jobStarters(m *Machine, e *Workload) (all []starter) {
 	return all
 }
 
-// An effect is how a command starts etcd.
+// A startEffect is how a command starts etcd.
 type startEffect int
 
 const (

@@ -34,7 +34,7 @@ type Access struct {
 	Others []func(context.Context) []string
 	// Local returns this machine's etcds. It is called, concurrently, for client URLs without metrics.
 	Local func() []Local
-	// DialOptions are added to those of every gRPC connection: an SecondPassword, or a test's.
+	// DialOptions are added to those of every gRPC connection: a SecondPassword, or a test's.
 	DialOptions []grpc.DialOption
 }
 

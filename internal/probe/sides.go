@@ -88,33 +88,33 @@ func SidesAmong(answers []*Answer) Grouping {
 }
 
 // opposes reports whether a member certainly differs from one of some others.
-func (c Grouping) opposes(a *Answer, others Side) bool {
-	return slices.ContainsFunc(c.Differences, func(d Difference) bool {
+func (g Grouping) opposes(a *Answer, others Side) bool {
+	return slices.ContainsFunc(g.Differences, func(d Difference) bool {
 		return d.Certain && (d.A == a && slices.Contains(others, d.B) ||
 			d.B == a && slices.Contains(others, d.A))
 	})
 }
 
 // fits wants a common opponent too: members that could not be compared need not be alike.
-func (c Grouping) fits(a *Answer, s Side) bool {
-	isCommon := func(other *Answer) bool { return c.opposes(other, Side{a}) && c.opposes(other, s) }
-	return !c.opposes(a, s) && slices.ContainsFunc(c.answers, isCommon)
+func (g Grouping) fits(a *Answer, s Side) bool {
+	isCommon := func(other *Answer) bool { return g.opposes(other, Side{a}) && g.opposes(other, s) }
+	return !g.opposes(a, s) && slices.ContainsFunc(g.answers, isCommon)
 }
 
 // IsSplit reports whether members certainly differ.
-func (c Grouping) IsSplit() bool { return len(c.Sides) > 1 }
+func (g Grouping) IsSplit() bool { return len(g.Sides) > 1 }
 
 // IsTied reports whether numbers speak for no side.
-func (c Grouping) IsTied() bool { return c.IsSplit() && c.Sides[0].outweighs(c.Sides[1]) == 0 }
+func (g Grouping) IsTied() bool { return g.IsSplit() && g.Sides[0].outweighs(g.Sides[1]) == 0 }
 
 // Speaker returns the side that backups follow: the first that does not contradict the stored history, or
 // else the first of all. The majority can be the side that has lost its data. contradicts may be slow, so it
 // is called only as far as needed.
-func (c Grouping) Speaker(contradicts func(Side) bool) Side {
-	if !c.IsSplit() {
-		return c.Sides[0]
+func (g Grouping) Speaker(contradicts func(Side) bool) Side {
+	if !g.IsSplit() {
+		return g.Sides[0]
 	}
-	return c.Sides[max(0, slices.IndexFunc(c.Sides, func(s Side) bool { return !contradicts(s) }))]
+	return g.Sides[max(0, slices.IndexFunc(g.Sides, func(s Side) bool { return !contradicts(s) }))]
 }
 
 // A MemberState is what a member is to its cluster. The lower it is, the better the member can speak for it.
@@ -130,23 +130,23 @@ const (
 )
 
 // StateOf returns the state of a member.
-func (c Grouping) StateOf(id uint64) MemberState {
-	i := slices.IndexFunc(c.answers, func(a *Answer) bool { return a.MemberID == id })
+func (g Grouping) StateOf(id uint64) MemberState {
+	i := slices.IndexFunc(g.answers, func(a *Answer) bool { return a.MemberID == id })
 	if i < 0 {
 		return MemberUnknown
 	}
-	a := c.answers[i]
-	side := slices.IndexFunc(c.Sides, func(s Side) bool { return s.Has(id) })
+	a := g.answers[i]
+	side := slices.IndexFunc(g.Sides, func(s Side) bool { return s.Has(id) })
 	switch {
 	case side > 0:
 		return MemberDiverged
-	case a.Quorum, a.Learner, a.AuthRefused, !c.answers.HasQuorum():
-	case c.standsStill(a):
+	case a.Quorum, a.Learner, a.AuthRefused, !g.answers.HasQuorum():
+	case g.standsStill(a):
 		return MemberStuck
 	default:
 		return MemberCutOff
 	}
-	if side < 0 || c.isOutvoted(a) {
+	if side < 0 || g.isOutvoted(a) {
 		return MemberUnknown
 	}
 	return MemberSound
@@ -154,34 +154,34 @@ func (c Grouping) StateOf(id uint64) MemberState {
 
 // standsStill tells a hung disk from a partition, in which a member soon forgets its leader. The two answers
 // are as far apart as the read has waited in vain.
-func (c Grouping) standsStill(a *Answer) bool {
+func (g Grouping) standsStill(a *Answer) bool {
 	isFurther := func(b *Answer) bool { return b.Quorum && b.Applied > a.Applied }
 	return a.Leader != 0 && a.After.Leader == a.Leader && a.After.Applied == a.Applied &&
-		slices.ContainsFunc(c.answers, isFurther)
+		slices.ContainsFunc(g.answers, isFurther)
 }
 
 // isOutvoted reports whether a member seems to differ from most others, though that is not certain.
-func (c Grouping) isOutvoted(a *Answer) bool {
+func (g Grouping) isOutvoted(a *Answer) bool {
 	seemsOpposed := func(b *Answer) bool {
-		return slices.ContainsFunc(c.Differences, func(d Difference) bool {
+		return slices.ContainsFunc(g.Differences, func(d Difference) bool {
 			return !d.Certain && (d.A == a && d.B == b || d.A == b && d.B == a)
 		})
 	}
-	return 2*c.answers.count(seemsOpposed) > len(c.answers)
+	return 2*g.answers.count(seemsOpposed) > len(g.answers)
 }
 
 // Suspects returns the members that numbers speak against. In a tie, those are all that differ.
-func (c Grouping) Suspects() (all Side) {
-	for _, a := range c.answers {
-		if c.StateOf(a.MemberID) == MemberDiverged || c.isOutvoted(a) {
+func (g Grouping) Suspects() (all Side) {
+	for _, a := range g.answers {
+		if g.StateOf(a.MemberID) == MemberDiverged || g.isOutvoted(a) {
 			all = append(all, a)
 		}
 	}
-	if len(all) > 0 && !c.IsTied() {
+	if len(all) > 0 && !g.IsTied() {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(c.answers), func(a *Answer) bool {
-		return !slices.ContainsFunc(c.Differences, func(d Difference) bool { return d.A == a || d.B == a })
+	return slices.DeleteFunc(slices.Clone(g.answers), func(a *Answer) bool {
+		return !slices.ContainsFunc(g.Differences, func(d Difference) bool { return d.A == a || d.B == a })
 	})
 }
 

@@ -27,16 +27,16 @@ type Operation struct {
 
 // Here returns the party that this machine executes beside the operator's: that of a member which is added,
 // removed or updated here. "" if there is none.
-func (c *Operation) Here() string {
-	if c.Joins {
-		return c.Basis.Adds.Name
+func (op *Operation) Here() string {
+	if op.Joins {
+		return op.Basis.Adds.Name
 	}
-	id := c.Basis.Removes
-	if c.Basis.Updates != nil {
-		id = c.Basis.Updates.ID
+	id := op.Basis.Removes
+	if op.Basis.Updates != nil {
+		id = op.Basis.Updates.ID
 	}
-	for _, s := range c.Basis.Members {
-		if c.Basis.Adds == nil && s.ID == id && c.Site.Host.Is(s) {
+	for _, s := range op.Basis.Members {
+		if op.Basis.Adds == nil && s.ID == id && op.Site.Host.Is(s) {
 			return membership.PartyOf(s)
 		}
 	}
@@ -44,17 +44,17 @@ func (c *Operation) Here() string {
 }
 
 // Invitations returns the commands that other machines must execute, each with the name of its machine.
-func (c *Operation) Invitations() []string {
+func (op *Operation) Invitations() []string {
 	var all []string
-	for _, party := range c.Plan.Parties() {
-		run := hint.F("{steward plan run %s --party %s}", c.Plan.ID, party).String()
-		switch adds := c.Basis.Adds; {
-		case party == membership.Operator, party == c.Here():
+	for _, party := range op.Plan.Parties() {
+		run := hint.F("{steward plan run %s --party %s}", op.Plan.ID, party).String()
+		switch adds := op.Basis.Adds; {
+		case party == membership.Operator, party == op.Here():
 		case adds == nil:
 			all = append(all, "on the machine of "+party+": "+run)
 		case party == adds.Name:
 			all = slices.Insert(all, 0,
-				hint.F("on the new machine (%s): {steward member join %s}", party, c.Plan.ID).String())
+				hint.F("on the new machine (%s): {steward member join %s}", party, op.Plan.ID).String())
 		default:
 			all = append(all, "on the old machine, if it ever starts again: "+run)
 		}
@@ -64,55 +64,55 @@ func (c *Operation) Invitations() []string {
 
 // Run executes the operator's party, and this machine's other one beside it. An addition that is interrupted
 // before the new member has started is rolled back, unless this machine is the new one: then it can resume.
-func (c *Operation) Run(ctx context.Context) error {
+func (op *Operation) Run(ctx context.Context) error {
 	parties := []string{membership.Operator}
-	if party := c.Here(); party != "" {
+	if party := op.Here(); party != "" {
 		parties = append(parties, party)
 	}
-	err := c.Runner.RunTogether(ctx, c.Plan, parties...)
-	if err != nil && ctx.Err() != nil && c.Basis.Adds != nil && !c.Joins {
-		return c.withdraw(context.WithoutCancel(ctx), err)
+	err := op.Runner.RunTogether(ctx, op.Plan, parties...)
+	if err != nil && ctx.Err() != nil && op.Basis.Adds != nil && !op.Joins {
+		return op.withdraw(context.WithoutCancel(ctx), err)
 	}
 	return err
 }
 
 // withdraw rolls an interrupted addition back, unless the new member has started or an old one is removed.
-func (c *Operation) withdraw(ctx context.Context, cause error) error {
+func (op *Operation) withdraw(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
-	back := hint.F("{steward plan rollback %s --party %s}", c.Plan.ID, membership.Operator)
-	next := hint.F("resume with: {steward plan run %s --party %s}; or undo it with: %s", c.Plan.ID,
+	back := hint.F("{steward plan rollback %s --party %s}", op.Plan.ID, membership.Operator)
+	next := hint.F("resume with: {steward plan run %s --party %s}; or undo it with: %s", op.Plan.ID,
 		membership.Operator, back)
-	st, err := c.Runner.State(ctx, c.Plan)
+	st, err := op.Runner.State(ctx, op.Plan)
 	if err != nil {
-		c.Say("cannot read the plan (%v); %s", err, next)
+		op.Say("cannot read the plan (%v); %s", err, next)
 		return cause
 	}
 	if s := st.Steps[membership.ActionWaitStarted]; s != nil && s.Mark == plan.DoneOK {
-		c.Say("the new member has started and stays; %s", next)
+		op.Say("the new member has started and stays; %s", next)
 		return cause
 	}
 	if st.Steps[membership.ActionRemoveMember] != nil {
-		c.Say("a rollback would not bring the old member back; %s", next)
+		op.Say("a rollback would not bring the old member back; %s", next)
 		return cause
 	}
-	c.Say("interrupted before the new member started: rolling back")
+	op.Say("interrupted before the new member started: rolling back")
 	half, stop := context.WithTimeout(ctx, withdrawTimeout/2)
-	_, err = c.Runner.Rollback(half, c.Plan, membership.Operator)
+	_, err = op.Runner.Rollback(half, op.Plan, membership.Operator)
 	stop()
 	if err == nil {
-		c.Say("rolled back: the cluster is unchanged")
+		op.Say("rolled back: the cluster is unchanged")
 		return cause
 	}
 	// The new machine must undo its own part, and may be gone. The learner must not stay for that.
-	if e := c.Site.Evict(ctx, c.Plan, c.Say); e != nil {
-		c.Say("the learner may still be a member (%v); try again: %s", e, back)
+	if e := op.Site.Evict(ctx, op.Plan, op.Say); e != nil {
+		op.Say("the learner may still be a member (%v); try again: %s", e, back)
 		return errors.Join(cause, e)
 	}
-	c.Say("removed the learner; to undo the rest, on the new machine and here: %s",
-		hint.F("{steward plan rollback %s}", c.Plan.ID))
-	c.Say("if the new machine is permanently lost: %s",
-		hint.F("{%s --without %s --force REASON}", back, c.Basis.Adds.Name))
+	op.Say("removed the learner; to undo the rest, on the new machine and here: %s",
+		hint.F("{steward plan rollback %s}", op.Plan.ID))
+	op.Say("if the new machine is permanently lost: %s",
+		hint.F("{%s --without %s --force REASON}", back, op.Basis.Adds.Name))
 	return cause
 }
 

@@ -191,12 +191,8 @@ type newcomer struct {
 func (n *newcomer) actions() plan.Actions {
 	s := n.site()
 	all := s.Actions()
-	all[membership.ActionStopReplaced] = plan.Action{Do: func(context.Context,
-		*plan.Task,
-	) error {
-		return nil
-	}}
-	all[membership.ActionCheckMachine] = all[membership.ActionStopReplaced]
+	skip := plan.Action{Do: func(context.Context, *plan.Task) error { return nil }}
+	all[membership.ActionStopReplaced], all[membership.ActionCheckMachine] = skip, skip
 	all[membership.ActionConfigure] = plan.Action{Do: func(ctx context.Context, t *plan.Task) error {
 		j, err := s.begin(t)
 		if err == nil {

@@ -173,8 +173,8 @@ func (c *Cluster) Defrag(ctx context.Context, d Defrag, o Options) ([]Done, erro
 		}
 		// an election or a lag is temporary
 		v, err := c.await(ctx, healthEvery, func(v *probe.View) error {
-			_, err := membership.PassGates(membership.KnownGates(GatesOfDefrag(v, d, nil), o.Known), o.Force,
-				nil)
+			gates := membership.KnownGates(GatesOfDefrag(v, d, nil), o.Known)
+			_, err := membership.PassGates(gates, o.Force, nil)
 			return err
 		})
 		if err == nil { // a full disk is not

@@ -157,7 +157,8 @@ func TestReasonIsForWhatWasKnown(t *testing.T) {
 	if _, err := membership.PassGates(then, "m5 is dead", nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := membership.PassGates(membership.KnownGates(GatesOfDefrag(v, d, nil), then), "m5 is dead", nil); err != nil {
+	known := membership.KnownGates(GatesOfDefrag(v, d, nil), then)
+	if _, err := membership.PassGates(known, "m5 is dead", nil); err != nil {
 		t.Errorf("what was known: %v", err)
 	}
 	away(3)

@@ -199,10 +199,8 @@ func TestSessionLeavesPlaintext(t *testing.T) {
 	defer func() { _ = relay.Close() }()
 	var access atomic.Pointer[probe.Access]
 	access.Store(&probe.Access{Endpoints: []string{"http://" + relay.Addr().String()}, Timeout: time.Minute})
-	defer StartMoveSession(MoveOptions{Access: func() (probe.Access, error) {
-		return *access.Load(),
-			nil
-	}}).Close()
+	current := func() (probe.Access, error) { return *access.Load(), nil }
+	defer StartMoveSession(MoveOptions{Access: current}).Close()
 	session, err := relay.Accept()
 	r.must(err)
 	member, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", r.port(0)))
@@ -268,9 +266,8 @@ func TestDelayExpires(t *testing.T) {
 		return err == nil
 	}
 	before := exists()
-	StartMoveSession(MoveOptions{
-		Ports: []int{port}, Access: func() (a probe.Access, _ error) { return a, nil },
-	}).Close()
+	noAccess := func() (probe.Access, error) { return probe.Access{}, nil }
+	StartMoveSession(MoveOptions{Ports: []int{port}, Access: noAccess}).Close()
 	if !before || exists() {
 		t.Errorf("the table exists: %v before the next session, %v after it", before, exists())
 	}

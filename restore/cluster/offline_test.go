@@ -136,8 +136,8 @@ func TestRollbackIsNoted(t *testing.T) {
 	restored := object.Timeline{Cluster: b.ClusterID, Cut: 1}
 	repotest.TakeBackup(t, r, restored, b.NewRevision+5, time.Now())
 	isDefault := func() bool {
-		chosen, _ := forge.Must(timeline.ReadHistory(t.Context(), r,
-			forge.Must(r.Catalog(t.Context())))).Default()
+		catalog := forge.Must(r.Catalog(t.Context()))
+		chosen, _ := forge.Must(timeline.ReadHistory(t.Context(), r, catalog)).Default()
 		return chosen == restored
 	}
 	if !isDefault() {

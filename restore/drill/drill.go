@@ -77,7 +77,7 @@ type Result struct {
 }
 
 // Run rehearses a restore. It returns an error only if the drill has no verdict. The caller records the
-// result with marks.PutDrill.
+// result with [coord.Marks.PutDrill].
 func Run(ctx context.Context, o Options) (Result, error) {
 	r := &run{Options: o, report: coord.Drill{Host: o.Host}, began: time.Now()}
 	r.report.Named = o.Point != point.Point{}

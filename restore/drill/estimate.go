@@ -10,7 +10,7 @@ import (
 )
 
 // Describe returns one line that says when a restore was last rehearsed, and how long it took; "" without
-// any drill. The drills are those that marks.Drills returned.
+// any drill. The drills are those that [coord.Marks.Drills] returned.
 func Describe(drills []coord.Drill, now time.Time) string {
 	text := ""
 	if d, ok := coord.StandingDrillFailure(drills); ok {

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// A AddressMap names all members of the new cluster. Old members that it does not name are left out.
+// An AddressMap names all members of the new cluster. Old members that it does not name are left out.
 type AddressMap struct {
 	Text    string         `json:"text"` // as it was typed
 	Members []MappedMember `json:"members"`

@@ -50,7 +50,7 @@ func (k *KeyList) add(key []byte) {
 	}
 }
 
-// An PutBackOutcome says what becomes, or became, of each key of the restore point.
+// A PutBackOutcome says what becomes, or became, of each key of the restore point.
 type PutBackOutcome struct {
 	Created     KeyList `json:"created"`
 	Overwritten KeyList `json:"overwritten"`

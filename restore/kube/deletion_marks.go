@@ -8,10 +8,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Field numbers of runtime.Unknown, of every object's message, and of ObjectMeta.
+// Field numbers of ObjectMeta.
 const (
-	markFieldRaw, markFieldMetadata                      = 2, 1
-	fieldDeletionTime, fieldGracePeriod, fieldFinalizers = 9, 10, 14
+	fieldDeletionTime = 9
+	fieldGracePeriod  = 10
+	fieldFinalizers   = 14
 )
 
 // ErrNotPlainProtobuf is returned for a value that is encrypted, damaged, or in another format than protobuf.
@@ -20,9 +21,8 @@ var ErrNotPlainProtobuf = errors.New("is encrypted at rest or not protobuf, so s
 // RemoveDeletionMarks returns a value without the deletion's time and grace period, and without the
 // finalizers that a cascading deletion adds. earlier are the finalizers from before the deletion, which stay.
 func RemoveDeletionMarks(value []byte, earlier []string) ([]byte, error) {
-	const magic = "k8s\x00"
-	envelope, isProtobuf := bytes.CutPrefix(value, []byte(magic))
-	rest, ok := withoutFields(envelope, []protowire.Number{markFieldRaw, markFieldMetadata},
+	envelope, isProtobuf := bytes.CutPrefix(value, []byte(protobufMark))
+	rest, ok := withoutFields(envelope, []protowire.Number{fieldRaw, fieldMetadata},
 		func(field protowire.Number, text string) bool {
 			cascades := field == fieldFinalizers && (text == "orphan" || text == "foregroundDeletion")
 			return field == fieldDeletionTime || field == fieldGracePeriod ||
@@ -31,7 +31,7 @@ func RemoveDeletionMarks(value []byte, earlier []string) ([]byte, error) {
 	if !isProtobuf || !ok {
 		return nil, ErrNotPlainProtobuf
 	}
-	return append([]byte(magic), rest...), nil
+	return append([]byte(protobufMark), rest...), nil
 }
 
 // withoutFields drops fields from the message at the end of a path. Each step of the path must occur exactly

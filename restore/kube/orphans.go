@@ -44,7 +44,7 @@ func eachStoredKey(ctx context.Context, f *dbfile.File, visit func(revision.KeyV
 	})
 }
 
-// A orphanCensus decodes only what has an owner or the name of one. Decoding all would take longer than a
+// An orphanCensus decodes only what has an owner or the name of one. Decoding all would take longer than a
 // salvage.
 type orphanCensus struct {
 	prefix     string

@@ -42,7 +42,7 @@ func withQuantity(t reflect.Type, q resource.Quantity, above ...reflect.Type) (a
 	return all
 }
 
-// TestEveryQuantity compares the struct tags, on which package bounds relies, with the real encoders.
+// TestEveryQuantity compares the struct tags, on which the bounds rely, with the real encoders.
 func TestEveryQuantity(t *testing.T) {
 	for text, ok := range map[string]bool{"1e3": true, "1e3000": false} {
 		places := 0

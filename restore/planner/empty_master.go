@@ -45,9 +45,8 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 		n.Note("this master is empty: it needs its node kit first")
 	}
 	out, content, err := n.openOwnKit(ctx, clone)
-	if unmapped, lacks := errors.AsType[*install.UnmappedHostsError](err); lacks && n.ExpectsNewMachines &&
-		!n.Yes &&
-		n.Interactive() {
+	unmapped, lacks := errors.AsType[*install.UnmappedHostsError](err)
+	if lacks && n.ExpectsNewMachines && !n.Yes && n.Interactive() {
 		out, content, err = n.completeMap(ctx, unmapped, clone)
 	}
 	if err == nil {
@@ -67,10 +66,8 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 }
 
 // completeMap asks for the addresses of no member, such as a load balancer's, and opens the kit again.
-func (n *Node) completeMap(ctx context.Context, unmapped *install.UnmappedHostsError,
-	clone bool) (*RestoredKit, *kit.Kit,
-	error,
-) {
+func (n *Node) completeMap(ctx context.Context, unmapped *install.UnmappedHostsError, clone bool,
+) (*RestoredKit, *kit.Kit, error) {
 	for _, host := range unmapped.Hosts() {
 		n.Note("%s also names %s, which is no master's address", unmapped.Files[host], host)
 		typed, err := n.Ask(ctx, fmt.Sprintf("Its address at the new site [%s]", term.Clean(host)))

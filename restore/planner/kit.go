@@ -111,8 +111,8 @@ func (n *Node) locateKit(ctx context.Context) (out *RestoredKit, from string, er
 func (k *RestoredKit) loadKit(ctx context.Context, n *Node, from string, id object.SnapshotID) (
 	content *kit.Kit, err error,
 ) {
-	if k.Manifest, content, err = readKit(ctx, kit.StoreOf(k.repo.Documents()), from, id,
-		k.identities); err != nil {
+	k.Manifest, content, err = readKit(ctx, kit.StoreOf(k.repo.Documents()), from, id, k.identities)
+	if err != nil {
 		if n.Kit.ToMachine() {
 			err = hintKitTrust(err)
 		}

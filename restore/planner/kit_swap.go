@@ -123,8 +123,8 @@ func (r *Restoration) kitOfPoint(ctx context.Context, fits func(*kit.Kit) bool) 
 	if err != nil {
 		return nil, nil
 	}
-	// the caller says what was not compared
-	versions, _ := kit.StoreOf(out.repo.Documents()).History(ctx, from)
+	kits := kit.StoreOf(out.repo.Documents())
+	versions, _ := kits.History(ctx, from) // the caller says what was not compared
 	versions = slices.DeleteFunc(versions, func(k *kit.Manifest) bool {
 		return k.Signed.State != trust.Trusted
 	})

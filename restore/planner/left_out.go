@@ -41,7 +41,7 @@ func SaveLeftOut(stateDir string, r LeftOutRecord) error {
 // AskLeftOut returns the answers of the members that the restore of a cluster has left out, if they are of
 // another cluster. Only root can read the records.
 func AskLeftOut(ctx context.Context, stateDir string, restored uint64, access probe.Access) []*probe.Answer {
-	all, _ := readLeftOut(stateDir) // Unread reports the error
+	all, _ := readLeftOut(stateDir) // UnreadLeftOut reports the error
 	i := slices.IndexFunc(all, func(r LeftOutRecord) bool { return uint64(r.Restored) == restored })
 	if i < 0 || len(all[i].ClientURLs) == 0 {
 		return nil

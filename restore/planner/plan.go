@@ -148,10 +148,9 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 		return nil, err
 	}
 	err = r.rehearse(ctx)
-	// a refusal of the trial must not hide a warning
-	err = cmp.Or(err, r.warnAfterTrial(ctx))
-	// the gravest warnings are next to the question
-	r.warnOfLosses()
+	err = cmp.Or(err, r.warnAfterTrial(ctx)) // a refusal of the trial must not hide a warning
+	r.warnOfLosses()                         // the gravest warnings are next to the question
+
 	if err == nil || errors.Is(err, cluster.ErrUndecryptable) { // the kit may have that key too
 		err = cmp.Or(r.compareKeys(ctx), err)
 	}

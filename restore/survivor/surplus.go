@@ -51,7 +51,7 @@ func (s Surplus) Save() hint.Text {
 }
 
 // FindSurplus compares this machine's etcd, which may be nil, with the cluster of a survey. Only a directory
-// with that cluster's ID can prove a loss. An etcd that answers is compared by package sides.
+// with that cluster's ID can prove a loss. An etcd that answers is compared by [probe.SidesOf].
 func FindSurplus(ctx context.Context, m *host.Machine, e *host.Workload, access probe.Access, v *probe.View,
 ) Surplus {
 	none := Surplus{Status: fact.Found(false)}

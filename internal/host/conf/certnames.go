@@ -25,7 +25,10 @@ const (
 // CertConventions returns every convention for a node's name.
 func CertConventions(node string) []CertConvention {
 	return []CertConvention{
-		KubeadmCerts(KubeadmCertDir), KubesprayCerts(node), KOpsCerts(), KubeAWSCerts(),
+		KubeadmCerts(KubeadmCertDir),
+		KubesprayCerts(node),
+		KOpsCerts(),
+		KubeAWSCerts(),
 		PlainCerts(PlainCertDir),
 	}
 }

@@ -222,7 +222,8 @@ func defaultEnvironment(t Tree) map[string]ServiceVariable {
 // addImplied adds the variables that systemd sets by itself. Environment= and EnvironmentFile= override them.
 func (s *Service) addImplied(t Tree, sp Specifiers, env map[string]ServiceVariable) {
 	if user, err := sp.Expand(LastValue(s.Entries, "Service", "User")); err == nil && user != "" {
-		env["USER"], env["LOGNAME"] = ServiceVariable{Value: user, File: s.Path}, ServiceVariable{Value: user, File: s.Path}
+		name := ServiceVariable{Value: user, File: s.Path}
+		env["USER"], env["LOGNAME"] = name, name
 		if home := HomeDir(t, user); home != "" {
 			env["HOME"] = ServiceVariable{Value: home, File: s.Path}
 		}

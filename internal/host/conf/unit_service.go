@@ -183,9 +183,8 @@ func dropInDirs(name string) []string {
 // Files returns the files that define the service, by increasing precedence.
 func (s *Service) Files() []string { return append([]string{s.Path}, s.DropIns...) }
 
-// An UnitIndex reads all services of a machine with few system calls. The files of one service can be in
-// dozens of places, of which hardly any exist. An UnitIndex does not notice later changes, so it serves one
-// pass.
+// A UnitIndex reads all services of a machine with few system calls. The files of one service can be in
+// dozens of places, of which hardly any exist. It does not notice later changes, so it serves one pass.
 type UnitIndex struct {
 	tree Tree
 	// names has the sorted entries of each of UnitDirs that is missing or could be listed.

@@ -22,8 +22,8 @@ func NewWriteLimit(bytesPerSecond int64) *WriteLimit {
 		return nil
 	}
 	// The burst makes up for sleeps that last longer than requested.
-	return &WriteLimit{rate.NewLimiter(rate.Limit(bytesPerSecond),
-		int(max(WriteLimitStep, bytesPerSecond/20)))}
+	burst := int(max(WriteLimitStep, bytesPerSecond/20))
+	return &WriteLimit{rate.NewLimiter(rate.Limit(bytesPerSecond), burst)}
 }
 
 type limitKey struct{}

@@ -57,8 +57,8 @@ func TestWriteLimitEnded(t *testing.T) {
 // TestWrittenBack checks that the bytes do not stay in the page cache for a later burst.
 func TestWrittenBack(t *testing.T) {
 	f := create(t)
-	if _, err := LimitedWriter(WithWriteLimit(t.Context(), NewWriteLimit(1<<30)),
-		f).Write(make([]byte, 1<<20)); err != nil {
+	ctx := WithWriteLimit(t.Context(), NewWriteLimit(1<<30))
+	if _, err := LimitedWriter(ctx, f).Write(make([]byte, 1<<20)); err != nil {
 		t.Fatal(err)
 	}
 	var pages unix.Cachestat_t

@@ -16,10 +16,8 @@ import (
 // CollectTargets returns the roles of files, directories and listeners (HOST:PORT or a URL). A file that the
 // machine uses has all its roles there. With strict, every other certificate must be trusted by o.TLS.CA, and
 // every listener is approached with o.TLS.
-func CollectTargets(ctx context.Context, m *host.Machine, o CollectOptions, strict bool,
-	names []string) ([]Role,
-	error,
-) {
+func CollectTargets(ctx context.Context, m *host.Machine, o CollectOptions, strict bool, names []string,
+) ([]Role, error) {
 	t := targets{collector: newCollector(m, o), strict: strict}
 	t.members = t.addMachine(ctx)
 	t.known, t.roles = t.roles, nil

@@ -88,8 +88,8 @@ func TestRenewalAdvice(t *testing.T) {
 	} {
 		root := t.TempDir()
 		fixture.Put(t, root, c.file, c.text)
-		got := Judge(CollectMachine(t.Context(), host.Detect(root), CollectOptions{Thorough: true}),
-			time.Now())
+		roles := CollectMachine(t.Context(), host.Detect(root), CollectOptions{Thorough: true})
+		got := Judge(roles, time.Now())
 		if len(got) != 1 || got[0].Level() != c.level || !strings.Contains(got[0].Problems[0].Next, c.next) {
 			t.Errorf("want %s with %q, got %+v", c.level, c.next, got)
 		}

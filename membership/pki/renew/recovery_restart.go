@@ -122,8 +122,8 @@ func (v Survey) recoverFirst() Survey {
 func (v Survey) nextToPrepare() string {
 	own := slices.IndexFunc(v, func(m Member) bool { return m.Own })
 	for _, m := range v.Remaining() {
-		if !m.Own && (m.State == MemberExpired || own >= 0 && m.State == MemberRejecting &&
-			m.Name > v[own].Name) {
+		isLater := own >= 0 && m.Name > v[own].Name
+		if !m.Own && (m.State == MemberExpired || m.State == MemberRejecting && isLater) {
 			return m.Host
 		}
 	}

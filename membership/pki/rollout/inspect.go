@@ -195,7 +195,8 @@ func (m *machine) checkIssuers(r *record) error {
 	}
 	r.Issuers = r.Issuers.with(m.basis.Retired...)
 	if kind == RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {
-		return fail.Refused(fmt.Errorf("%w: the certificates are from the CA %s already", certs.ErrRotated, ca.Cert.Subject),
+		return fail.Refused(
+			fmt.Errorf("%w: the certificates are from the CA %s already", certs.ErrRotated, ca.Cert.Subject),
 			hint.F("pass a new CA ({steward tls init DIR}) with --ca, or name an old one with --retire FILE"))
 	}
 	return nil

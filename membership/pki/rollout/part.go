@@ -189,8 +189,8 @@ func (p *Part) saveRecord() error {
 const maxRecord = 8 << 20
 
 // A record is what a machine had before a plan, and what the plan changes there. It is kept beside the
-// journal, because half-changed files no longer tell. Only Requests, Restarted and CanaryTotal change after
-// the first step.
+// journal, because half-changed files no longer tell. Only Requests, Restarted and Canary change after the
+// first step.
 type record struct {
 	// Layout has all pairs of the machine, and Renewed those that the plan replaces.
 	Layout  certfile.Layout `json:"layout"`

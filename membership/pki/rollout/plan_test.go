@@ -82,10 +82,9 @@ func checkBarriers(t *testing.T, p *plan.Plan, phases []string) {
 			}
 		}
 	}
+	concurrent := []string{ActionRequest, ActionPrepare, ActionInventory, ActionProbe, ActionVerify}
 	for _, a := range p.Steps {
-		alone := !slices.Contains([]string{
-			ActionRequest, ActionPrepare, ActionInventory, ActionProbe, ActionVerify,
-		}, a.Action)
+		alone := !slices.Contains(concurrent, a.Action)
 		for _, b := range p.Steps {
 			after, earlier := waits[[2]string{a.Name, b.Name}], slices.Index(phases, b.Action)
 			if alone && a.Name != b.Name && !after && !waits[[2]string{b.Name, a.Name}] ||
@@ -173,7 +172,8 @@ func TestEtcdChanges(t *testing.T) {
 		}},
 	} {
 		got := (&Basis{Options: Options{PeerPortShift: c.shift}}).EtcdChanges(c.was, files)
-		if diff := cmp.Diff(c.want, [3]Settings{got[ActionServe], got[ActionSwitchPeers], got[ActionRequire]}); diff != "" {
+		steps := [3]Settings{got[ActionServe], got[ActionSwitchPeers], got[ActionRequire]}
+		if diff := cmp.Diff(c.want, steps); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}

@@ -23,7 +23,9 @@ func TestJudgeTurn(t *testing.T) {
 	}{
 		"healthy": {3, true, func([]probe.Answer) {}},
 		"corrupt": {3, false, func(a []probe.Answer) { a[2].Alarms = []probe.Alarm{{Member: 3, Kind: "CORRUPT"}} }},
-		"behind":  {3, false, func(a []probe.Answer) { a[0].Index, a[0].Applied = membership.MaxBehind, membership.MaxBehind }},
+		"behind": {3, false, func(a []probe.Answer) {
+			a[0].Index, a[0].Applied = membership.MaxBehind, membership.MaxBehind
+		}},
 
 		"three without a leader": {3, false, leaderless},
 		"two without a leader":   {2, true, leaderless},

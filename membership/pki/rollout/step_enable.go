@@ -172,8 +172,8 @@ func switchClients(ctx context.Context, j *job) error {
 		return nil
 	}
 	if m.etcd != nil {
-		if err := control.SetEtcdctl(m.Machine, m.etcd, admin.CA, admin.Cert, admin.Key,
-			j.tag()); err != nil {
+		err := control.SetEtcdctl(m.Machine, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag())
+		if err != nil {
 			return err
 		}
 	}

@@ -241,8 +241,8 @@ func (p *Plan) getLive(ctx context.Context, t kube.Type, ref kube.Ref) (*object,
 }
 
 func (p *Plan) differences(before, after *object) []diff.Field {
-	return diff.Fields(diff.DeclaredPart(before), diff.DeclaredPart(after),
-		diff.Options{Secrets: p.ShowSecrets})
+	o := diff.Options{Secrets: p.ShowSecrets}
+	return diff.Fields(diff.DeclaredPart(before), diff.DeclaredPart(after), o)
 }
 
 func (p *Plan) sameContent(a, b *object) bool { return len(p.differences(a, b)) == 0 }

@@ -183,7 +183,8 @@ func (d *Deletion) readUnmarked(ctx context.Context, etcd Etcd, ref kube.Ref,
 	if kv.ModRevision == 0 {
 		return kv, nil, fmt.Errorf("%s is gone, or this etcd is not the API server's", ref)
 	}
-	if value, err = kube.RemoveDeletionMarks(kv.Value, fieldsOf(d.item.stored).Texts("metadata.finalizers")); err != nil {
+	finalizers := fieldsOf(d.item.stored).Texts("metadata.finalizers")
+	if value, err = kube.RemoveDeletionMarks(kv.Value, finalizers); err != nil {
 		err = fmt.Errorf("%s %w", ref, err)
 	}
 	return kv, value, err

@@ -60,7 +60,7 @@ type Finding struct {
 	Next string `json:"next,omitempty"`
 }
 
-// An FindingID identifies a finding from one round of checks to the next.
+// A FindingID identifies a finding from one round of checks to the next.
 type FindingID struct {
 	Check  string
 	Object kube.Ref

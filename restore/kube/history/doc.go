@@ -3,7 +3,7 @@
 //
 // # Objects
 //
-// [PrintObjects] prints the objects of a restore point, and [TakeCensus] counts them, in one pass and in
+// [PrintEach] prints the objects of a restore point, and [TakeCensus] counts them, in one pass and in
 // bounded memory. An object that cannot be decoded is reported, and ends nothing. Tables and names never show
 // the values of Secrets.
 //

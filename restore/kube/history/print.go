@@ -31,7 +31,7 @@ type PrintOptions struct {
 	Now time.Time
 }
 
-// A Listing is the outcome of PrintObjects.
+// A Listing is the outcome of PrintEach.
 type Listing struct {
 	Printed  int
 	Problems Problems

@@ -24,7 +24,7 @@ import (
 	"etcd-steward/restore/kube/vitals"
 )
 
-// A OngoingDeletion has begun, and not ended.
+// An OngoingDeletion has begun, and not ended.
 type OngoingDeletion struct {
 	kube.Ref
 	Key string

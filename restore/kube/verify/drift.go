@@ -19,7 +19,7 @@ import (
 	"etcd-steward/restore/kube/converge"
 )
 
-// The checks of this package.
+// The checks of a [DriftComparer].
 const (
 	CheckObjects   = "objects"
 	CheckHistory   = "object-history"
@@ -99,8 +99,8 @@ type sweep struct {
 // Compare lists every type once.
 func (c *DriftComparer) Compare(ctx context.Context, d *api.Discovery) (DriftCounts, []converge.Finding) {
 	s := &sweep{
-		DriftOptions: c.options, compared: c.compared, uids: map[string]bool{},
-		movedOn: map[kube.Ref][]string{},
+		DriftOptions: c.options, compared: c.compared,
+		uids: map[string]bool{}, movedOn: map[kube.Ref][]string{},
 	}
 	aggregated, err := s.aggregatedGroups(ctx)
 	if err != nil {

@@ -315,8 +315,8 @@ func (s *sweep) judgeAllGone() {
 		if u, err := s.Backup.Load(r); err == nil && len(u.GetOwnerReferences()) > 0 {
 			ownerOf[string(u.GetUID())] = string(u.GetOwnerReferences()[0].UID)
 			if isOperators(r, u) && !converge.Spent(u) {
-				replaceable = append(replaceable,
-					converge.NewDependent(r, s.Backup.Reader().TypeOf(r).Kind, u))
+				kind := s.Backup.Reader().TypeOf(r).Kind
+				replaceable = append(replaceable, converge.NewDependent(r, kind, u))
 			}
 		}
 	}

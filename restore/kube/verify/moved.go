@@ -21,10 +21,8 @@ import (
 
 // MoveTasks returns what is left to do in a cluster that was restored with a resolved map. A task that is
 // Waiting cannot be named yet. onWorkers leads a worker to the new address of the API; "" if that has stayed.
-func MoveTasks(ctx context.Context, c *api.Client, m *install.AddressMap) (tasks []converge.Finding,
-	onWorkers string,
-	err error,
-) {
+func MoveTasks(ctx context.Context, c *api.Client, m *install.AddressMap,
+) (tasks []converge.Finding, onWorkers string, err error) {
 	site := NewMovedSite(c, m)
 	tasks, err = site.Tasks(ctx)
 	return tasks, site.WorkerCommand(), err

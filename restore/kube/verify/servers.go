@@ -21,7 +21,7 @@ import (
 	"etcd-steward/restore/kube/converge"
 )
 
-// The checks of this package.
+// The checks of a [ServerChecker].
 const (
 	CheckServerReady     = "api-server-ready"
 	CheckServerFresh     = "api-server-fresh"

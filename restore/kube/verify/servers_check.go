@@ -101,7 +101,8 @@ func (s *server) checkReady(ctx context.Context) converge.Finding {
 	}
 	for _, name := range failing {
 		if strings.HasPrefix(name, "etcd") {
-			f.Component, f.Message, f.Next = converge.Etcd, "this API server cannot use etcd", hint.F("{steward health}").String()
+			f.Component, f.Message = converge.Etcd, "this API server cannot use etcd"
+			f.Next = hint.F("{steward health}").String()
 		} else if name == "kms-providers" {
 			f.Component, f.Message = converge.EncryptionKey, "this API server cannot use its KMS plugin"
 		}
@@ -187,7 +188,8 @@ func (s *server) checkKeys(ctx context.Context) []converge.Finding {
 		switch {
 		case isUndecryptable(err):
 			if cause == nil {
-				cause, f.State, f.Evidence, f.Next = err, converge.Failed, nil, hint.F("{steward backup kit --list}").String()
+				cause = err
+				f.State, f.Evidence, f.Next = converge.Failed, nil, hint.F("{steward backup kit --list}").String()
 				f.Message = fmt.Sprintf("this API server cannot decrypt %s: key %q of %s is missing from "+
 					"its --encryption-provider-config, or differs", t, use.Key, use.Provider)
 			}

@@ -38,7 +38,7 @@ func FindEtcd(ctx context.Context, access probe.EndpointAccess, endpoints []stri
 	return nil, err
 }
 
-// Read is a EtcdReader.
+// Read is an EtcdReader.
 func (e *Etcd) Read(ctx context.Context, key string) (modified, current int64, err error) {
 	for _, url := range e.endpoints {
 		var res *pb.RangeResponse

@@ -205,12 +205,12 @@ func (s *CanarySet) create(ctx context.Context, b *bird, others []*unstructured.
 	// An interrupted request could still create the object after Close has searched for it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
+	resource := s.client.Resource(b.typ, CanaryNamespace)
 	for _, name := range CanaryNames() {
-		u, err := s.client.Resource(b.typ, CanaryNamespace).Create(ctx,
-			&unstructured.Unstructured{Object: fieldMap{
-				"apiVersion": b.typ.APIVersion(), "kind": b.typ.Kind, "spec": b.spec,
-				"metadata": fieldMap{"name": name, "labels": fieldMap{canaryLabel: s.run}},
-			}}, metav1.CreateOptions{FieldManager: canaryLabel})
+		u, err := resource.Create(ctx, &unstructured.Unstructured{Object: fieldMap{
+			"apiVersion": b.typ.APIVersion(), "kind": b.typ.Kind, "spec": b.spec,
+			"metadata": fieldMap{"name": name, "labels": fieldMap{canaryLabel: s.run}},
+		}}, metav1.CreateOptions{FieldManager: canaryLabel})
 		if err == nil {
 			b.current, b.sent = u.GetUID(), time.Now()
 		}

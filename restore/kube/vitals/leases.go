@@ -132,8 +132,8 @@ func (c *cluster) judgeLeaders(canaries []converge.Finding) []converge.Finding {
 		return nil
 	}
 	state := func(check string) converge.State {
-		if i := slices.IndexFunc(canaries,
-			func(f converge.Finding) bool { return f.Check == check }); i >= 0 {
+		i := slices.IndexFunc(canaries, func(f converge.Finding) bool { return f.Check == check })
+		if i >= 0 {
 			return canaries[i].State
 		}
 		return ""

@@ -50,7 +50,7 @@ type KeyView interface {
 	Revision() (least, most int64)
 }
 
-// An Decision is what etcd did with a request.
+// A Decision is what etcd did with a request.
 type Decision struct {
 	// Accepted is No for an error, which changes nothing. A revocation counts as accepted even if its lease
 	// did not exist.

@@ -232,7 +232,7 @@ type authState struct {
 	// stored is the database's revision, and ahead counts the coming changes that it may include.
 	stored, ahead uint64
 	ceiling       uint64
-	// anchored means that most is a bound, because some token so far was current. The package's one
+	// anchored means that most is a bound, because some token so far was current. An Applier's one
 	// assumption is that a user's first request after a login has the token of that login.
 	anchored bool
 	logins   map[string]bool // since the last change

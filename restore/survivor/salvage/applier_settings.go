@@ -211,7 +211,7 @@ func subjectOf(r *pb.InternalRaftRequest) subject {
 	return authSubjectOf(r)
 }
 
-// A ApplierSurvey is the first reading of a log.
+// An ApplierSurvey is the first reading of a log.
 type ApplierSurvey struct {
 	// AuthChanged is the index of the last request to change users, roles or authentication.
 	AuthChanged uint64

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// A AuditReport says how a database agrees with itself and with a log.
+// An AuditReport says how a database agrees with itself and with a log.
 type AuditReport struct {
 	// Doubt is the first contradiction; empty if there is none.
 	Doubt string
@@ -48,8 +48,8 @@ func Audit(ctx context.Context, f *dbfile.File, log Log) (AuditReport, error) {
 	values := logOrigin{log: c, previous: make([]keyAge, len(c.sorted))}
 	err = f.Records(ctx, 0, info.Revision, false, values.add)
 	r := AuditReport{Doubt: cmp.Or(values.doubt, c.doubt, db.findLostLease())}
-	r.Confirmed = c.asked.has(loggedPut{key: auditSum(db.newest.Key), value: auditSum(db.newest.Value)}) &&
-		!c.repeatsNewest
+	newest := loggedPut{key: auditSum(db.newest.Key), value: auditSum(db.newest.Value)}
+	r.Confirmed = c.asked.has(newest) && !c.repeatsNewest
 	for _, k := range c.sorted {
 		if k.compared {
 			r.Compared++
@@ -58,11 +58,9 @@ func Audit(ctx context.Context, f *dbfile.File, log Log) (AuditReport, error) {
 	return r, err
 }
 
-var auditSeed = maphash.MakeSeed()
+func auditSum(b []byte) uint64 { return maphash.Bytes(seed, b) }
 
-func auditSum(b []byte) uint64 { return maphash.Bytes(auditSeed, b) }
-
-// A auditedKey is one that the database or the log names.
+// An auditedKey is one that the database or the log names.
 type auditedKey struct {
 	name   []byte
 	record []byte // its newest, in the mapped file; nil if it does not exist

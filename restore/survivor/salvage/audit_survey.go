@@ -12,7 +12,7 @@ import (
 // mostLoggedNames bounds the keys that only the log names. Further ones count as unnamed.
 const mostLoggedNames = 1 << 20
 
-// A auditSurvey finds the last entry that can have left each key as the database has it, whatever etcd
+// An auditSurvey finds the last entry that can have left each key as the database has it, whatever etcd
 // decided.
 type auditSurvey struct {
 	db       *auditedDB

@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // ifAt is a put, or without a value a deletion, on condition of the key's revision.
@@ -45,12 +44,12 @@ func TestLostWrites(t *testing.T) {
 			value := map[int64]string{5: "old", 6: "a", 7: "b"}[c.modified]
 			kv := &mvccpb.KeyValue{Key: []byte("k"), Value: []byte(value), ModRevision: c.modified}
 			db.addKey(&auditedKey{
-				name: kv.Key, record: marshalRequest(t, kv), revision: c.modified, hasRecord: true,
+				name: kv.Key, record: marshal(t, kv), revision: c.modified, hasRecord: true,
 			})
 		}
 		got, err := compareWithLog(db, func(visit func(uint64, []byte)) error {
 			for i, r := range c.log {
-				visit(uint64(i)+1, marshalRequest(t, r))
+				visit(uint64(i)+1, marshal(t, r))
 			}
 			return nil
 		})
@@ -58,12 +57,4 @@ func TestLostWrites(t *testing.T) {
 			t.Errorf("%s: got %q, %v", name, got.doubt, err)
 		}
 	}
-}
-
-func marshalRequest(t *testing.T, m proto.Message) []byte {
-	data, err := proto.Marshal(m)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
 }

@@ -65,7 +65,7 @@ type keyAge struct {
 	value             uint64 // its sum
 }
 
-// An origin follows the records of a database, to find from where on they were made by a log.
+// A logOrigin follows the records of a database, to find from where on they were made by a log.
 type logOrigin struct {
 	log      *logComparison
 	previous []keyAge // of each key, by its position
@@ -106,8 +106,8 @@ func (o *logOrigin) admits(kv revision.KeyValue, now, previous keyAge) bool {
 		o.anchors++
 	}
 	kept := previous.value == now.value || previous.version != now.version-1
-	if asked.has(loggedPut{key: key, value: now.value}) || kept &&
-		asked.has(loggedPut{key: key, value: unchangedValue}) {
+	if asked.has(loggedPut{key: key, value: now.value}) ||
+		kept && asked.has(loggedPut{key: key, value: unchangedValue}) {
 		return true
 	}
 	// Echoes prove less than anchors, so the log must also have what the value was before it was torn.

@@ -16,10 +16,10 @@ import (
 	"etcd-steward/backup/dbfile"
 )
 
-func marshal(b *testing.B, m proto.Message) []byte {
+func marshal(tb testing.TB, m proto.Message) []byte {
 	data, err := proto.Marshal(m)
 	if err != nil {
-		b.Fatal(err)
+		tb.Fatal(err)
 	}
 	return data
 }
