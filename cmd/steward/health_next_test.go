@@ -12,7 +12,7 @@ import (
 
 // TestNextExists checks that every steward command in the advice of health exists.
 func TestNextExists(t *testing.T) {
-	files, err := filepath.Glob("../../cmd/internal/health/*.go")
+	files, err := filepath.Glob("../internal/health/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

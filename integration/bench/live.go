@@ -156,8 +156,8 @@ func bareWatch(endpoint string, from object.Revision) error {
 	if err != nil {
 		return err
 	}
-	s, err := recorder.OpenWatch(context.Background(), conn,
-		recorder.WatchOptions{From: from, Whole: 16 << 20})
+	o := recorder.WatchOptions{From: from, Whole: 16 << 20}
+	s, err := recorder.OpenWatch(context.Background(), conn, o)
 	for first := true; err == nil; first = false {
 		if _, err = s.Next(); first {
 			fmt.Println("watching")

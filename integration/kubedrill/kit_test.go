@@ -31,9 +31,9 @@ func storeKitWithFile(r *rig, master repotest.Host, flag, content string) *kit.M
 	must(t, err)
 	main, err := repo.Open(t.Context(), st, "main")
 	must(t, err)
-	stored, _, err := kit.StoreOf(main.Trusting(master.Policy()).Documents()).Put(t.Context(),
-		master.Pin().Host,
-		archive, []age.Recipient{id.Recipient()}, time.Now())
+	kits := kit.StoreOf(main.Trusting(master.Policy()).Documents())
+	to := []age.Recipient{id.Recipient()}
+	stored, _, err := kits.Put(t.Context(), master.Pin().Host, archive, to, time.Now())
 	must(t, err)
 	return stored
 }

@@ -11,8 +11,8 @@ import (
 // Hooks are called around the operations of a wrapped store, unless nil. op is put, get, head, list or
 // delete. They may be called from several goroutines at once.
 type Hooks struct {
-	// Before runs before an operation. If it returns an error, such as DeadError, the operation does not
-	// happen.
+	// Before runs before an operation.
+	// If it returns an error, such as DeadError, the operation does not happen.
 	Before func(ctx context.Context, op, key string) error
 	// After runs after a successful operation other than list. Its error replaces the result: the response
 	// was lost.
@@ -56,10 +56,8 @@ func hooked[T any](ctx context.Context, s *HookedStore, op, key string, run func
 }
 
 // Put implements store.Store.
-func (s *HookedStore) Put(ctx context.Context, key string, src store.Source,
-	opts store.PutOptions) (store.Info,
-	error,
-) {
+func (s *HookedStore) Put(ctx context.Context, key string, src store.Source, opts store.PutOptions,
+) (store.Info, error) {
 	return hooked(ctx, s, "put", key, func() (store.Info, error) { return s.Store.Put(ctx, key, src, opts) })
 }
 

@@ -122,8 +122,8 @@ func (r *recorder) addEvent(ev revision.Record) {
 }
 
 func (r *recorder) addTimeMark() {
-	r.records, r.marked = append(r.records, changelog.Record{Kind: changelog.KindTime, Time: r.last}),
-		r.last.Time
+	r.records = append(r.records, changelog.Record{Kind: changelog.KindTime, Time: r.last})
+	r.marked = r.last.Time
 }
 
 // storeSegment closes the open segment, which begins at a revision.

@@ -121,8 +121,8 @@ func (tr *trial) crashInEachPhase(oldUnit bool) (all []*crash) {
 		m.Must(tr.t, "cp", m.Files.Config, "/root/old")
 	}
 	bothPorts := []string{
-		rollout.ActionSwitchClients, rollout.ActionSwitchPeers, rollout.ActionProbe,
-		rollout.ActionAwaitClients,
+		rollout.ActionSwitchClients, rollout.ActionSwitchPeers,
+		rollout.ActionProbe, rollout.ActionAwaitClients,
 	}
 	tr.onPoint = func(p point) {
 		if p.moment != "before do" || !slices.Contains(steps, p.step.Name) {

@@ -359,19 +359,18 @@ func (c *Config) checkDaemon() Problems {
 		k.reject("store", "required: s3://bucket/prefix, az://container/prefix, or the absolute path of a directory")
 	}
 	k.checkListenTLS()
+	const never = input.ScheduleNever
 	work, writes := false, false
 	for _, cl := range c.Clusters {
-		if cl.ambiguous != nil && (cl.Secondary == "" || cl.Snapshot.Schedule != input.ScheduleNever) {
+		if cl.ambiguous != nil && (cl.Secondary == "" || cl.Snapshot.Schedule != never) {
 			k.reject(cl.at, "%v: set the endpoints, or give the cluster the name of its etcd", cl.ambiguous)
 		}
-		writes = writes || cl.Snapshot.Schedule != input.ScheduleNever ||
-			cl.Snapshot.Compact != input.ScheduleNever
-		work = work || cl.Prune.Schedule != input.ScheduleNever ||
-			cl.Verify.Schedule != input.ScheduleNever ||
-			cl.Verify.Deep != input.ScheduleNever || cl.Drill.Schedule != input.ScheduleNever || cl.Standby.Dir != ""
+		writes = writes || cl.Snapshot.Schedule != never || cl.Snapshot.Compact != never
+		work = work || cl.Prune.Schedule != never || cl.Verify.Schedule != never ||
+			cl.Verify.Deep != never || cl.Drill.Schedule != never || cl.Standby.Dir != ""
 	}
 	for _, cp := range c.Copies {
-		work = work || cp.Schedule != input.ScheduleNever || cp.Prune != input.ScheduleNever
+		work = work || cp.Schedule != never || cp.Prune != never
 		if placeOf(cp.Store, cp.Server()) == placeOf(c.Store, c.Stores().Server()) {
 			k.reject("store", "%s is the copy %q, which is filled from the store", c.Store, cp.Name)
 		}

@@ -286,8 +286,7 @@ var recorderStates = map[recorder.State]string{
 // signalKinds are shown from the start, like recorder.GapReasons, so that the first one is an increase.
 var signalKinds = []recorder.SignalKind{
 	recorder.SignalFirst, recorder.SignalGap, recorder.SignalAuth, recorder.SignalSuspect,
-	recorder.SignalUnproven,
-	recorder.SignalEnded, recorder.SignalDamaged,
+	recorder.SignalUnproven, recorder.SignalEnded, recorder.SignalDamaged,
 }
 
 func (c *changesState) collect(to sink) {

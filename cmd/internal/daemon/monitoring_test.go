@@ -143,7 +143,8 @@ func TestRunbookLinks(t *testing.T) {
 			alert := runbookOf(health.Finding{Kind: kind, Severity: severity})
 			hasAlert := severity == health.Critical || health.HasTrait(kind, health.TraitWarningAlerts)
 			isServed := strings.Contains(served.Body.String(), `id="`+strings.ToLower(alert)+`"`)
-			if (hasAlert || alert != "") && !isServed || health.HasTrait(kind, health.TraitOwnAlert) && ownRunbooks[kind] == "" {
+			lacksOwn := health.HasTrait(kind, health.TraitOwnAlert) && ownRunbooks[kind] == ""
+			if (hasAlert || alert != "") && !isServed || lacksOwn {
 				t.Errorf("%s, %v: the runbook is %q", kind, severity, alert)
 			}
 		}

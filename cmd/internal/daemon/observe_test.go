@@ -95,8 +95,8 @@ func TestAgeOfImportedFile(t *testing.T) {
 	m := forge.Must(r.Manifest(t.Context(), catalog.Backups()[0]))
 	written := time.Now().Add(-40 * 24 * time.Hour).Truncate(time.Second)
 	file := timeline.Import{ID: m.ID, Timeline: m.Timeline, FileTime: written, Rank: timeline.RankProven}
-	if err := forge.Must(timeline.ReadHistory(t.Context(), r, catalog)).NoteImport(t.Context(),
-		file); err != nil {
+	before := forge.Must(timeline.ReadHistory(t.Context(), r, catalog))
+	if err := before.NoteImport(t.Context(), file); err != nil {
 		t.Fatal(err)
 	}
 	s := newState()

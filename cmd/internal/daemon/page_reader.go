@@ -255,9 +255,11 @@ func (r *fleetReader) readRows(loop context.Context) ([]checkup.FleetRow, error)
 
 func pageFleetRow(r checkup.FleetRow) page.FleetRow {
 	levels := map[checkup.FleetState]page.Level{
-		checkup.FleetCritical: page.Critical, checkup.FleetUnknown: page.Warning,
+		checkup.FleetCritical: page.Critical,
+		checkup.FleetUnknown:  page.Warning,
 		checkup.FleetWarning:  page.Warning,
-		checkup.FleetUnpinned: page.Info, checkup.FleetOK: page.Good,
+		checkup.FleetUnpinned: page.Info,
+		checkup.FleetOK:       page.Good,
 	}
 	out := page.FleetRow{
 		Name: r.Cluster, State: string(r.State), Level: levels[r.State], Recorded: r.Recorded, Bytes: r.Bytes,

@@ -30,7 +30,7 @@ const (
 
 // Kinds has all kinds, the most urgent first. Findings of one severity are shown in this order.
 // TestDocs copies the comment of each row, "severity: meaning", to the manual.
-var Kinds = declareKinds([]kindRow[Kind]{
+var Kinds = declareKinds([]kindRow{
 	// critical: No known member answers.
 	row(NoAnswer, TraitRecoverable),
 	// critical; warning on masters without a leader: Members that a restore left out still run with their old
@@ -232,8 +232,8 @@ var Kinds = declareKinds([]kindRow[Kind]{
 	row(HashUnknown),
 })
 
-func row(k Kind, traits ...Trait) kindRow[Kind] {
-	r := kindRow[Kind]{Kind: k}
+func row(k Kind, traits ...Trait) kindRow {
+	r := kindRow{Kind: k}
 	for _, t := range traits {
 		r.Traits |= t
 	}

@@ -70,31 +70,31 @@ func (c race) run(t *testing.T) (isReached bool, kept error) {
 		}
 		return nil
 	}
-	keeper := storetest.WithHooks(m.repo.Store(),
-		storetest.Hooks{Before: func(_ context.Context, op, key string) error {
-			if c.isHardened && op != "list" && strings.HasPrefix(key, object.PlansPrefix) {
-				return &store.Error{Op: op, Key: key, Kind: store.Denied, Err: fs.ErrPermission}
-			}
-			return refuse(op, key)
-		}})
+	beforeKeeper := func(_ context.Context, op, key string) error {
+		if c.isHardened && op != "list" && strings.HasPrefix(key, object.PlansPrefix) {
+			return &store.Error{Op: op, Key: key, Kind: store.Denied, Err: fs.ErrPermission}
+		}
+		return refuse(op, key)
+	}
+	keeper := storetest.WithHooks(m.repo.Store(), storetest.Hooks{Before: beforeKeeper})
 	isDecided := false
-	pruner := storetest.WithHooks(m.repo.Store(),
-		storetest.Hooks{Before: func(_ context.Context, op, key string) error {
-			if strings.HasSuffix(key, ".lease.json") { // no lock takes part
-				return refuse(op, key)
-			}
-			if isDecided {
-				if steps++; steps == c.step+1 {
-					go func() { done <- m.keepThrough(keeper, b) }()
-					time.Sleep(c.stall)
-				}
-				if op == "delete" {
-					freed++
-					isFull = isFull && freed < 2
-				}
-			}
+	beforePruner := func(_ context.Context, op, key string) error {
+		if strings.HasSuffix(key, ".lease.json") { // no lock takes part
 			return refuse(op, key)
-		}})
+		}
+		if isDecided {
+			if steps++; steps == c.step+1 {
+				go func() { done <- m.keepThrough(keeper, b) }()
+				time.Sleep(c.stall)
+			}
+			if op == "delete" {
+				freed++
+				isFull = isFull && freed < 2
+			}
+		}
+		return refuse(op, key)
+	}
+	pruner := storetest.WithHooks(m.repo.Store(), storetest.Hooks{Before: beforePruner})
 	_, err := backup.Prune(t.Context(), backup.PruneOptions{
 		Repo: repo.Through(m.repo, pruner), Policy: retention.Policy{Last: 2}, AllowUnverified: "a test", Host: "m1",
 		AllowLarge: true, Confirm: func(*backup.PruneResult) error { isDecided = true; return nil },
@@ -145,8 +145,8 @@ func TestIgnoredKeepIsRefused(t *testing.T) {
 // found stores a roster with this machine, and returns its key.
 func (m machine) found() trust.Key {
 	code := repotest.NewHost(m.T, "code").Signer
-	m.must(coord.CreateRoster(m.Context(), m.repo.Documents(), code,
-		&coord.Roster{Hosts: []trust.Pin{m.Pin()}}))
+	roster := &coord.Roster{Hosts: []trust.Pin{m.Pin()}}
+	m.must(coord.CreateRoster(m.Context(), m.repo.Documents(), code, roster))
 	m.repo.Trust().RosterKey = code.Key()
 	m.repo.Trust().Ring.AddRoster(m.Pin())
 	return code.Key()

@@ -62,7 +62,10 @@ var nights = []night{
 	{"damaged", oneDamaged, nil, Rejoin, "torn"},
 	{"began anew", healthy, newborn, Rejoin, "start-up objects"},
 	{"began anew, and crashes", oneDown, crashingNewborn, Rejoin, "start-up objects"},
-	{"began anew, and follows the leader", healthy, func(_ *Master, v *HealState) { v.Newborn = true }, Rejoin, "start-up"},
+	{
+		"began anew, and follows the leader", healthy,
+		func(_ *Master, v *HealState) { v.Newborn = true }, Rejoin, "start-up",
+	},
 	{"interrupted", oneWiped, interrupted, Rejoin, "interrupted"},
 	{"began anew, and was written to", healthy, beganAnew, Refuse, "several histories"},
 	{"sound", oneDown, nil, Refuse, "sound"},
@@ -77,7 +80,10 @@ var nights = []night{
 	{"another is down", []state{wiped, running, running, running, dead}, nil, Refuse, "another one is down"},
 	{"another joins", oneWiped, func(m *Master, _ *HealState) { m.Sides[0].Learners = []Member{{}} }, Refuse, "joining"},
 	{"a break", oneWiped, func(m *Master, _ *HealState) { broken(m) }, Refuse, "several histories"},
-	{"no store", oneWiped, func(m *Master, _ *HealState) { m.Store = Store{Configured: true, Problem: "down"} }, Refuse, "cannot be read"},
+	{
+		"no store", oneWiped, func(m *Master, _ *HealState) { m.Store = Store{Configured: true, Problem: "down"} },
+		Refuse, "cannot be read",
+	},
 	{"a plan", oneWiped, func(m *Master, _ *HealState) { m.Plan = &Plan{ID: "p", Leads: true} }, Refuse, "p is open"},
 	{"foreign", oneWiped, func(m *Master, _ *HealState) { m.Foreign = "k3s" }, Refuse, "k3s"},
 	{"never worked", oneWiped, func(_ *Master, v *HealState) { v.Known = Side{} }, Refuse, "has not worked"},

@@ -56,8 +56,8 @@ type LeadOptions struct {
 // r is nil if the directory of the store does not exist yet.
 func (e *Enrollment) Lead(ctx context.Context, r *repo.Repo, o LeadOptions) error {
 	stored, resumed, err := e.readOwnRoster(ctx, r, o.PendingKey)
-	switch foreign, unusable := errors.Is(err, coord.ErrForeignRoster),
-		errors.Is(err, coord.ErrUnusableRoster); {
+	foreign, unusable := errors.Is(err, coord.ErrForeignRoster), errors.Is(err, coord.ErrUnusableRoster)
+	switch {
 	case errors.Is(err, coord.ErrNoRoster) && !o.NewCode:
 		e.joinCommand = o.JoinCommand
 	case err == nil, errors.Is(err, coord.ErrNoRoster), (foreign || unusable) && o.NewCode:

@@ -95,8 +95,8 @@ func TestEnrollment(t *testing.T) {
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "to join: steward setup --join;") {
 		t.Errorf("a second master without a code: %v; hint: %s", err, fail.HintOf(err))
 	}
-	if err := m2.Join(ctx, r, NewJoinCode()); fail.ExitCode(err) != fail.Unsafe ||
-		!MustJoin(ctx, m2.Before, r) {
+	err = m2.Join(ctx, r, NewJoinCode())
+	if fail.ExitCode(err) != fail.Unsafe || !MustJoin(ctx, m2.Before, r) {
 		t.Errorf("a second master with another code: %v", err)
 	}
 	must(t, m2.Join(ctx, r, code))

@@ -44,7 +44,7 @@ func putText(t *testing.T, s store.Store, text string, opts store.PutOptions) er
 	return err
 }
 
-// TestEveryFaultShows also fails for a new fault of package faults that the bucket lacks.
+// TestEveryFaultShows also fails for a new fault of package storetest that the bucket lacks.
 func TestEveryFaultShows(t *testing.T) {
 	for _, f := range storetest.AllFaults() {
 		b := New(Options{})

@@ -15,8 +15,6 @@ import (
 	"etcd-steward/integration/repotest"
 )
 
-var fleetTimeline = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
-
 // fleetCluster is a repository that a master writes to.
 type fleetCluster struct {
 	*repo.Repo
@@ -34,13 +32,13 @@ func openAs(t *testing.T, st store.Store, name string, h repotest.Host) fleetClu
 	t.Helper()
 	r, err := repo.Open(t.Context(), st, path.Base(name))
 	must(t, err)
-	must(t, r.Trusting(h.Policy()).Admit(t.Context(), fleetTimeline.Cluster, time.Now()))
+	must(t, r.Trusting(h.Policy()).Admit(t.Context(), firstTimeline.Cluster, time.Now()))
 	return fleetCluster{r, t}
 }
 
 func (c fleetCluster) backUp(rev object.Revision, ago time.Duration) *object.Manifest {
 	c.t.Helper()
-	m, data := repotest.NewManifest(fleetTimeline, rev, time.Now().Add(-ago))
+	m, data := repotest.NewManifest(firstTimeline, rev, time.Now().Add(-ago))
 	m.Cluster = c.Cluster()
 	must(c.t, c.PutData(c.t.Context(), m, repotest.Source(data)))
 	must(c.t, c.PutManifest(c.t.Context(), m))
@@ -57,12 +55,12 @@ func (c fleetCluster) verify(m *object.Manifest, problem string) {
 // record stores the change log from revision 11 to 20. Its mark is dated ahead, as tests can be slow.
 func (c fleetCluster) record() {
 	c.t.Helper()
-	key := object.SegmentKey(fleetTimeline, 11, 20, object.NewSnapshotID(time.Now().Add(-time.Minute)), true)
+	key := object.SegmentKey(firstTimeline, 11, 20, object.NewSnapshotID(time.Now().Add(-time.Minute)), true)
 	segment, err := object.ParseSegmentKey(key)
 	must(c.t, err)
 	must(c.t, c.PutSegment(c.t.Context(), segment, repotest.Source(make([]byte, 100))))
 	must(c.t, c.Marks().PutRecorded(c.t.Context(), coord.Recorded{
-		Timeline: fleetTimeline, Highest: 20, Through: 20, Time: time.Now().Add(10 * time.Minute), Host: "m1",
+		Timeline: firstTimeline, Highest: 20, Through: 20, Time: time.Now().Add(10 * time.Minute), Host: "m1",
 	}))
 }
 

@@ -59,11 +59,11 @@ var mishaps = map[string]mishap{
 	"rotten":   {FleetCritical, ": rot", func(c, _ fleetCluster, m *object.Manifest) { c.verify(m, "rot") }},
 	"identity": {FleetCritical, "repository.json", overwrite("repository.json")},
 	"report":   {FleetWarning, "report is damaged", overwrite(ownFindings)},
-	"recorder": {FleetWarning, "not being recorded", overwrite(coord.RecordedKey(fleetTimeline))},
+	"recorder": {FleetWarning, "not being recorded", overwrite(coord.RecordedKey(firstTimeline))},
 	"drills":   {FleetWarning, "damaged", overwrite("coordination/drills/0000000000000000.json")},
 	"manifest": {FleetCritical, "newest backup is damaged", func(c, _ fleetCluster, _ *object.Manifest) {
 		m := c.backUp(20, time.Minute)
-		repotest.PutRaw(c.t, c.Store(), object.ManifestKey(fleetTimeline, 20, m.ID), []byte("{}"))
+		repotest.PutRaw(c.t, c.Store(), object.ManifestKey(firstTimeline, 20, m.ID), []byte("{}"))
 	}},
 	"no-data": {FleetCritical, "no backup to restore", func(c, _ fleetCluster, m *object.Manifest) {
 		must(c.t, c.Store().Delete(c.t.Context(), m.Object.Key))
@@ -78,7 +78,7 @@ var mishaps = map[string]mishap{
 		s.publish(coord.DaemonFindings{Host: "m1"})
 	}},
 	"bad-segment": {FleetCritical, "change log is damaged after", func(c, _ fleetCluster, _ *object.Manifest) {
-		must(c.t, c.Marks().PutVerifiedRanges(c.t.Context(), fleetTimeline, 1, []coord.VerifiedRange{
+		must(c.t, c.Marks().PutVerifiedRanges(c.t.Context(), firstTimeline, 1, []coord.VerifiedRange{
 			{First: 11, Last: 20, Level: coord.LevelBytes, Problem: "rot", At: time.Now(), Host: "m1"},
 		}))
 	}},
@@ -117,8 +117,8 @@ func TestFleetMishaps(t *testing.T) {
 	}
 }
 
-// TestFleetPins checks that only pinned keys make a cluster OK, and that a cluster's list of allowed signers
-// does not vouch for another one.
+// TestFleetPins checks that only pinned keys make a cluster FleetOK, and that a cluster's list of allowed
+// signers does not vouch for another one.
 func TestFleetPins(t *testing.T) {
 	st, m1, operator := repotest.StoreOf(t), repotest.NewHost(t, "m1"), repotest.NewHost(t, "operator")
 	listed := openAs(t, st, "a", m1)

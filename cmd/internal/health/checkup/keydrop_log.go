@@ -26,10 +26,8 @@ const (
 // has the count of its last member.
 func (s *dropSearch) listLog(ctx context.Context, c *repo.Catalog, after object.Revision) error {
 	last := min(s.at.Revision, s.at.Snapshot.Database.Revision)
-	earlier, _ := changelog.PreferOldest(slices.DeleteFunc(c.SegmentsOf(s.at.Timeline),
-		func(seg object.Segment) bool {
-			return seg.Last <= after || seg.First > last
-		}))
+	isOutside := func(seg object.Segment) bool { return seg.Last <= after || seg.First > last }
+	earlier, _ := changelog.PreferOldest(slices.DeleteFunc(c.SegmentsOf(s.at.Timeline), isOutside))
 	if chain := s.at.Segments; len(chain) > 0 { // which may begin inside a fold of the catalog
 		earlier = slices.DeleteFunc(earlier,
 			func(seg object.Segment) bool { return seg.First >= chain[0].First })

@@ -109,7 +109,8 @@ func TestNamesLikeEvents(t *testing.T) {
 			return nil
 		}
 		counted := storetest.WithHooks(repotest.StoreOf(t), storetest.Hooks{Before: count})
-		l := &countedLog{t: t, repo: forge.Must(repotest.TrustingAnybody(repo.Open(ctx, counted, "main"))), counts: []KeyCount{{1, 0}}, named: round > 0}
+		r := forge.Must(repotest.TrustingAnybody(repo.Open(ctx, counted, "main")))
+		l := &countedLog{t: t, repo: r, counts: []KeyCount{{1, 0}}, named: round > 0}
 		l.snapshot()
 		for _, phase := range []struct{ growth, length int64 }{
 			{1, 60}, {0, 10 + rng.Int64N(200)}, {-1, 20 + rng.Int64N(40)}, {0, rng.Int64N(200)},

@@ -18,7 +18,7 @@ import (
 	"etcd-steward/internal/probe"
 )
 
-var stockTimeline = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+var firstTimeline = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 
 // stock is a repository with three verified backups, at revisions 10, 20 and 30.
 type stock struct {
@@ -44,7 +44,7 @@ func newStock(t *testing.T) *stock {
 	r.Trusting(repotest.NewHost(t, "m1").Policy())
 	for i := range 3 {
 		at := time.Now().Add(time.Duration(i-5) * time.Hour)
-		s.backups = append(s.backups, repotest.TakeBackup(t, r, stockTimeline, object.Revision(10*i+10), at))
+		s.backups = append(s.backups, repotest.TakeBackup(t, r, firstTimeline, object.Revision(10*i+10), at))
 		s.verify(i, "")
 	}
 	return s
@@ -62,9 +62,9 @@ func (s *stock) verify(i int, problem string) {
 // record stores the mark of a change log that ends at revision 40, and returns its segment.
 func (s *stock) record() object.Segment {
 	s.must(s.Marks().PutRecorded(s.t.Context(), coord.Recorded{
-		Timeline: stockTimeline, Highest: 40, Through: 40, Time: time.Now(), Host: "m1",
+		Timeline: firstTimeline, Highest: 40, Through: 40, Time: time.Now(), Host: "m1",
 	}))
-	key := object.SegmentKey(stockTimeline, 31, 40, object.NewSnapshotID(time.Now()), true)
+	key := object.SegmentKey(firstTimeline, 31, 40, object.NewSnapshotID(time.Now()), true)
 	segment, err := object.ParseSegmentKey(key)
 	s.must(err)
 	return segment
@@ -117,11 +117,11 @@ func TestRead(t *testing.T) {
 			repotest.PutRaw(s.t, s.Store(), s.record().Key, make([]byte, 100))
 		}},
 		{"a wrong clock", "30 clock", func(s *stock) {
-			repotest.TakeBackup(s.t, s, stockTimeline, 40, time.Now().Add(9*time.Hour))
+			repotest.TakeBackup(s.t, s, firstTimeline, 40, time.Now().Add(9*time.Hour))
 		}},
 		{"an imported file", "30", func(s *stock) {
-			m, data := repotest.NewManifest(object.Timeline{Cluster: stockTimeline.Cluster, Cut: 2}, 5,
-				time.Now())
+			second := object.Timeline{Cluster: firstTimeline.Cluster, Cut: 2}
+			m, data := repotest.NewManifest(second, 5, time.Now())
 			m.Source.MemberID, m.Source.Quorum = "", false
 			s.must(s.PutData(s.t.Context(), m, repotest.Source(data)))
 			s.must(s.PutManifest(s.t.Context(), m))
@@ -164,14 +164,14 @@ func TestLossNeedsEvidence(t *testing.T) {
 		}
 	}
 	late := s.list()
-	repotest.TakeBackup(t, s.Repo, stockTimeline, 40, time.Now().Add(-time.Hour))
+	repotest.TakeBackup(t, s.Repo, firstTimeline, 40, time.Now().Add(-time.Hour))
 	expect("the first listing", s.list(), 0)
 	expect("a listing that lags", late, 0)
 
 	s.must(s.Store().Delete(t.Context(), m.Newest.Manifest))
 	pinned := s.Trust()
 	pinned.Ring.Add(pinned.Pins()[0].Pin, trust.Host)
-	repotest.TakeBackup(t, s.Trusting(repotest.NewHost(t, "other").Policy()), stockTimeline, 50, time.Now())
+	repotest.TakeBackup(t, s.Trusting(repotest.NewHost(t, "other").Policy()), firstTimeline, 50, time.Now())
 	s.Trusting(pinned)
 	expect("a newer backup of an unknown host", s.list(), 1)
 
@@ -181,7 +181,7 @@ func TestLossNeedsEvidence(t *testing.T) {
 	if read(s.list()).reportedLoss(false) == "" {
 		t.Error("the published loss is not reported")
 	}
-	s.must(read(s.list()).History.Accept(t.Context(), stockTimeline, "m1"))
+	s.must(read(s.list()).History.Accept(t.Context(), firstTimeline, "m1"))
 	if got := read(s.list()).reportedLoss(false); got != "" {
 		t.Errorf("after the acceptance: %s", got)
 	}

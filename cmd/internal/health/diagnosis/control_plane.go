@@ -26,7 +26,7 @@ const apiServer = "kube-apiserver"
 // controlPlanePrograms are in the order in which they need each other.
 var controlPlanePrograms = []string{apiServer, "kube-controller-manager", "kube-scheduler"}
 
-// A ProgramResult is the result for one of them.
+// A ProgramResult is the result for one program of the control plane.
 type ProgramResult struct {
 	Name  string       `json:"name"`
 	State ProgramState `json:"state"`
@@ -80,13 +80,15 @@ func manifestFault(m *host.Machine, name string) *recovery.Cause {
 	return nil
 }
 
-// CheckControlPlane waits for each program that is starting. etcd has served since a time. say reports a
-// wait.
+// CheckControlPlane waits for each program that is starting. etcd has served since a time.
+// say reports a wait.
 func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, say func(string, ...any),
 ) (all []ProgramResult) {
 	l := controlPlaneCheck{control: control.New(m), began: time.Now(), back: since, say: say}
 	for _, name := range controlPlanePrograms {
-		p := ProgramResult{Name: name, State: ProgramUnseen, Cause: &recovery.Cause{Text: "the API server does not work"}}
+		p := ProgramResult{
+			Name: name, State: ProgramUnseen, Cause: &recovery.Cause{Text: "the API server does not work"},
+		}
 		if len(all) == 0 || all[0].State != ProgramFails {
 			p = l.program(ctx, name)
 		}
@@ -120,8 +122,8 @@ func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *reco
 	return nil
 }
 
-// FailingProgramByFiles is [FailingProgram] without any connection. It sees faulty manifests and repeated
-// crashes.
+// FailingProgramByFiles is [FailingProgram] without any connection.
+// It sees faulty manifests and repeated crashes.
 func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time) (cause *recovery.Cause) {
 	for _, name := range controlPlanePrograms {
 		cause = cmp.Or(cause, manifestFault(m, name))

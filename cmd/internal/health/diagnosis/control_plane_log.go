@@ -73,8 +73,8 @@ func lastCrash(ctx context.Context, m *host.Machine, w *host.Workload, since tim
 
 var absolutePath = regexp.MustCompile(`(/[\w.-]+)+`)
 
-// podFileAtFault returns the file that an error names, if the pod gets it. Otherwise the manifest is at
-// fault.
+// podFileAtFault returns the file that an error names, if the pod gets it.
+// Otherwise the manifest is at fault.
 func podFileAtFault(m *host.Machine, w *host.Workload, reason string) string {
 	for _, name := range absolutePath.FindAllString(reason, -1) {
 		file, isMounted := w.Outside(name)

@@ -120,8 +120,9 @@ func TestJudgeProgram(t *testing.T) {
 		"the kubelet does not act":     {programFacts{refusal: down, changed: ago(300)}, 20, 999, ProgramFails},
 		"rejected":                     {programFacts{started: ago(20), refusal: errRejected}, 20, 999, ProgramFails},
 		"no wait is endless":           {programFacts{started: ago(1), refusal: down}, 500, 999, ProgramFails},
-		"a hidden health check":        {programFacts{started: ago(60), refusal: down, hidden: ago(60)}, 0, 999, ProgramUnseen},
-		"which every start hides":      {programFacts{started: ago(60), refusal: down, hidden: ago(2)}, 0, 999, ProgramStarting},
+
+		"a hidden health check":   {programFacts{started: ago(60), refusal: down, hidden: ago(60)}, 0, 999, ProgramUnseen},
+		"which every start hides": {programFacts{started: ago(60), refusal: down, hidden: ago(2)}, 0, 999, ProgramStarting},
 	} {
 		if got := c.judge(now, ago(c.waited), ago(c.served)); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)

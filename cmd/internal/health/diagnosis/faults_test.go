@@ -83,8 +83,9 @@ func TestKeepsEnding(t *testing.T) {
 		"once, after a reboot":      {ContainerExit{Attempt: 4, Started: ago(40), Finished: ago(9)}, ago(45), false},
 		"by a plan":                 {ContainerExit{Attempt: 2, Started: ago(40), Finished: ago(9)}, ago(8), false},
 		"long ago":                  {ContainerExit{Attempt: 2, Started: ago(700), Finished: ago(690)}, ago(900), false},
-		"it never served":           {ContainerExit{Attempt: 5, Code: 1, Started: ago(40), Finished: ago(39)}, ago(900), false},
-		"out of memory":             {ContainerExit{Reason: "OOMKilled", Started: ago(800), Finished: ago(9)}, ago(900), true},
+
+		"it never served": {ContainerExit{Attempt: 5, Code: 1, Started: ago(40), Finished: ago(39)}, ago(900), false},
+		"out of memory":   {ContainerExit{Reason: "OOMKilled", Started: ago(800), Finished: ago(9)}, ago(900), true},
 	} {
 		if got := keepsEnding(c.ContainerExit, c.changed, now); got != c.want {
 			t.Errorf("%s: got %v", name, got)

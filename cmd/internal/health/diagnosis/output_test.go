@@ -168,7 +168,9 @@ func TestEnd(t *testing.T) {
 		"nothing":           {nil, true, recovery.OfUnknown, ""},
 		"a wrapper's error": {Output{"start.sh: line 3: vault: not found", failed}, true, recovery.OfUnknown, "vault"},
 		"no program":        {Output{noFile, failed}, true, recovery.OfSurroundings, "/usr/bin/etcd"},
-		"an unknown error":  {Output{`{"level":"fatal","msg":"new","error":"odd\u001b[2J"}`}, false, recovery.OfUnknown, "new: odd"},
+		"an unknown error": {
+			Output{`{"level":"fatal","msg":"new","error":"odd\u001b[2J"}`}, false, recovery.OfUnknown, "new: odd",
+		},
 	} {
 		got := c.output.End(t.Context(), c.hasFailed)
 		if got == nil {

@@ -66,8 +66,7 @@ func Tree(o Options) *command.Tree {
 		forTask("to maintain the cluster",
 			membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
 			tlscmd.Command(), plancmd.Command(kinds...), backupcmd.Pause(),
-			membercmd.DefragCommand(), membercmd.CompactCommand(), membercmd.AlarmCommand(),
-			membercmd.NospaceCommand()),
+			membercmd.Defrag(), membercmd.Compact(), membercmd.Alarm(), membercmd.Nospace()),
 		forTask("to investigate",
 			healthcmd.Doctor(), healthcmd.Fleet(), healthcmd.Audit(), setupcmd.Config(), versionCommand()),
 	)...)

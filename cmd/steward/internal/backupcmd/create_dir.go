@@ -76,8 +76,8 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 		report.add(s.Call, r)
 	}
 	report.excuseMembers()
-	if err := retention.KeepGuesses(held, d.job.Repo.Documents(),
-		report.markGuesses(d.archive)...); err != nil {
+	guesses := report.markGuesses(d.archive)
+	if err := retention.KeepGuesses(held, d.job.Repo.Documents(), guesses...); err != nil {
 		return err
 	}
 	return report.conclude(s, len(inv.Catalog.Backups()) > 0)
@@ -322,7 +322,8 @@ func (d *dirReport) print(p *term.Page) {
 				first.KeptUntil.Format(time.DateOnly)))
 	}
 	if guessed := d.undated(); len(guessed) > 0 {
-		fields = append(fields, command.RepeatedFields("Undated", append(describeByReason(guessed), keptUntilReleased))...)
+		lines := append(describeByReason(guessed), keptUntilReleased)
+		fields = append(fields, command.RepeatedFields("Undated", lines)...)
 	}
 	if len(stored) > 0 {
 		fields = append(fields, "Restore", "only with --id; the default restore point is unchanged")

@@ -165,8 +165,8 @@ func putKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cl
 		return out, err
 	}
 	out = storedKit{Store: r.Store().String(), Files: k.Files(), Missing: k.Missing}
-	out.Manifest, out.Stored, err = kit.StoreOf(r.Documents()).Put(ctx, command.Hostname(), archive, to,
-		time.Now())
+	kits := kit.StoreOf(r.Documents())
+	out.Manifest, out.Stored, err = kits.Put(ctx, command.Hostname(), archive, to, time.Now())
 	return out, err
 }
 

@@ -168,13 +168,14 @@ func backupTable(p *term.Page, l *backup.Listing, h *timeline.History, now time.
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
-		verified := command.LastVerified(command.VerificationWithDrills(b, l.Drills), h.Confirmation(b.ID),
-			now)
+		verification := command.VerificationWithDrills(b, l.Drills)
+		verified := command.LastVerified(verification, h.Confirmation(b.ID), now)
 		if b.Signed.State == trust.Revoked {
 			verified = "REVOKED"
 		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
-			keys, b.EtcdVersion, timelineText, verified, b.Signed, locked, problem, b.MadeFrom, strings.Join(b.Stores, ", "))
+			keys, b.EtcdVersion, timelineText, verified, b.Signed, locked, problem,
+			b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }

@@ -110,8 +110,8 @@ type sortedLine struct {
 	valued      []valuedFlag
 }
 
-// valuedFlag is the result of input.CutFlag. It is judged once the command is known, which can follow the
-// flag.
+// valuedFlag is the result of input.CutFlag.
+// It is judged once the command is known, which can follow the flag.
 type valuedFlag struct {
 	words []string
 	at    int // of words in sortedLine.flags

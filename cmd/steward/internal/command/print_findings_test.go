@@ -38,7 +38,8 @@ func TestNextFitsPage(t *testing.T) {
 func TestNextKeepsQuotedWords(t *testing.T) {
 	const store = "/mnt/the team's disk; second shelf/backups of the production cluster"
 	var p term.Page
-	PrintNextSteps(&p, hint.F("check the members' disks; read etcd's log; {steward backup list --store %s}", store).String())
+	next := hint.F("check the members' disks; read etcd's log; {steward backup list --store %s}", store)
+	PrintNextSteps(&p, next.String())
 	for _, want := range []string{" check the members' disks\n", " read etcd's log\n", term.ShellWord(store)} {
 		if !strings.Contains(p.String(), want) {
 			t.Errorf("%q is missing:\n%s", want, &p)

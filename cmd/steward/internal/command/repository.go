@@ -241,8 +241,7 @@ func (c *Call) chooseVersions(cfg *config.Config) error {
 // hiddenByVersions are the errors that an overwritten or deleted object causes.
 var hiddenByVersions = []error{
 	store.NotFound, store.Damaged, object.ErrDamaged, envelope.ErrDamaged, changelog.ErrDamaged,
-	repo.ErrNoData,
-	point.ErrNone,
+	repo.ErrNoData, point.ErrNone,
 }
 
 // adviseVersions adds --s3-oldest-versions to the hint of a restore that lacks an object of a bucket.

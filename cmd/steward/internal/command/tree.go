@@ -42,8 +42,7 @@ type Env struct {
 type Pace struct {
 	Members  change.Pace
 	Recently time.Duration // in the place of recovery.Recently
-	// in the place of timeline.LiveGrace, where setup asks whether another cluster runs
-	Grace time.Duration
+	Grace    time.Duration // in the place of timeline.LiveGrace, where setup asks if another cluster runs
 }
 
 const defaultAuditLimit = 2 * time.Second

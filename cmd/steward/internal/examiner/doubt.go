@@ -17,7 +17,7 @@ import (
 )
 
 // A Doubt is a sign on a master that its running cluster began in place of other data. The store's own signs
-// are breaks in history, which package lineage finds.
+// are breaks in history, which package timeline finds.
 type Doubt struct {
 	// Cause is nil if there is no sign.
 	Cause *recovery.Cause

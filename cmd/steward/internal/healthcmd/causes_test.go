@@ -42,7 +42,8 @@ func TestContactNamesMTU(t *testing.T) {
 	mute := forge.Must((&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0"))
 	defer func() { _ = mute.Close() }()
 	for at, want := range map[string]bool{mute.Addr().String(): true, lab.BlackHole(t): false} {
-		got := contact(t.Context(), probe.EndpointAccess{Timeout: time.Second}, recovery.Member{PeerURL: "https://" + at})
+		member := recovery.Member{PeerURL: "https://" + at}
+		got := contact(t.Context(), probe.EndpointAccess{Timeout: time.Second}, member)
 		if strings.Contains(got.Reason, "MTU") != want {
 			t.Errorf("%s: got %q", at, got.Reason)
 		}

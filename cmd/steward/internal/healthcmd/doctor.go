@@ -19,7 +19,7 @@ import (
 
 type doctorOptions struct {
 	unit  string
-	lines int // 0: the default of package logs
+	lines int // 0: the default of package doctor
 }
 
 // Doctor returns `steward doctor`.

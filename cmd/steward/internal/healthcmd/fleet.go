@@ -68,8 +68,8 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	if o.Only != "" {
 		advice = hint.F("for the next commands, on one of its masters: {steward health}").Elsewhere()
 	}
-	n := len(slices.DeleteFunc(slices.Clone(rows),
-		func(r checkup.FleetRow) bool { return !r.State.Wanting() }))
+	isFine := func(r checkup.FleetRow) bool { return !r.State.Wanting() }
+	n := len(slices.DeleteFunc(slices.Clone(rows), isFine))
 	return command.Wanting(advice, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
 		rows[0].Cluster)
 }

@@ -171,9 +171,8 @@ func newHealthReport(c *command.Call, cluster string, in health.Input, outlook r
 	r := healthReport{
 		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
 		State: command.ClusterStateOf(in.View), Members: command.MemberRows(in.View),
-		Compared: comparisonOf(in.View),
-		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
-		Checks: examined.Checks, NotChecked: examined.NotChecked(),
+		Compared: comparisonOf(in.View), Findings: append([]health.Finding{}, findings...),
+		Standby: in.Standby, Checks: examined.Checks, NotChecked: examined.NotChecked(),
 	}
 	if in.Place.Name != "" && outlook.Helps {
 		r.repairs = outlook.Repairs

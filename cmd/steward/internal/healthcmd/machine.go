@@ -123,8 +123,8 @@ func findRejected(ctx context.Context, m *host.Machine, roles []check.Result) (n
 			continue
 		}
 		rejected := false
+		// A log that cannot be read shows no rejection.
 		_ = doctor.LinesSince(ctx, m, w, time.Now().Add(-rejectedWithin), func(line []byte) {
-			// unread: not rejected
 			rejected = rejected || bytes.Contains(line, []byte("Unauthorized"))
 		})
 		if rejected {

@@ -135,8 +135,8 @@ func (o *historyOptions) undo(c *command.Call, s *point.Span, d *deletion, more 
 }
 
 // printDeletions prints all deletions, or the last ones, and counts all.
-func (o *historyOptions) printDeletions(c *command.Call, s *point.Span,
-	changes iter.Seq2[query.Change, error],
+func (o *historyOptions) printDeletions(
+	c *command.Call, s *point.Span, changes iter.Seq2[query.Change, error],
 ) (n int, _ error) {
 	width := max(len("revision"), len(fmt.Sprint(s.Last)))
 	title := fmt.Sprintf("%*s  %-24s  %s\n", width, "REVISION", "SEEN", "DELETED")

@@ -22,13 +22,13 @@ const (
 	maxAlike, maxEvidence, maxRows = 5, 8, 15
 )
 
-// blockingCauses returns the findings that block, by component. A component comes before those that depend on
-// it.
+// blockingCauses returns the findings that block, by component.
+// A component comes before those that depend on it.
 func blockingCauses(all []converge.Finding) []converge.Finding {
 	order := []converge.Component{
 		converge.Etcd, converge.EncryptionKey, converge.APIServer, converge.Webhook,
-		converge.ControllerManager,
-		converge.Scheduler, converge.Kubelet, converge.Storage, converge.Controller, converge.Workload, "",
+		converge.ControllerManager, converge.Scheduler, converge.Kubelet, converge.Storage,
+		converge.Controller, converge.Workload, "",
 	}
 	rank := func(f converge.Finding) int {
 		if f.State == converge.NotChecked { // it causes nothing
@@ -57,8 +57,8 @@ func tallyBlocking(r *verify.Result) string {
 	return cmp.Or(strings.Join(parts, ", "), "all checks passed")
 }
 
-// printVerifyReport writes the final report. What needs attention comes last, where a terminal still shows
-// it.
+// printVerifyReport writes the final report.
+// What needs attention comes last, where a terminal still shows it.
 func printVerifyReport(p *term.Page, r *verify.Result) {
 	printReportSummary(p, r)
 	printServers(p, r)

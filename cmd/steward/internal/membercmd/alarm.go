@@ -13,8 +13,8 @@ import (
 	"etcd-steward/membership/maintain"
 )
 
-// AlarmCommand returns `steward alarm`.
-func AlarmCommand() *command.Spec {
+// Alarm returns `steward alarm`.
+func Alarm() *command.Spec {
 	return &command.Spec{
 		Name: "alarm", Summary: "list and disarm etcd's alarms",
 		Commands: []*command.Spec{alarmListCommand(), disarmCommand()},
@@ -81,7 +81,8 @@ CORRUPT is disarmed if the hashes of all members are equal. Alarms of removed me
 others.`,
 		Examples: []string{"steward alarm disarm", "steward alarm disarm --kind NOSPACE"},
 		Flags: []*command.Flag{
-			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), maintenanceForceFlag(&o.force),
+			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"),
+			maintenanceForceFlag(&o.force),
 		},
 		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem, Preserves: true,
 		Run: o.run,

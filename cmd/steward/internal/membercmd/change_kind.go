@@ -90,7 +90,7 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *change.
 		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
 	}
 	access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
-	// one that answers may be the member whose changes were recorded
+	// A member that answers may be the one whose changes were recorded.
 	_, isDead := p.Step(membership.ActionConfirmDead)
 	switch {
 	case all.NoStore():

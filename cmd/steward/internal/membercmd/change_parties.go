@@ -26,8 +26,8 @@ func (o *changeOptions) cast(m *memberChange, p *plan.Plan) (*change.Operation, 
 	if err != nil {
 		return nil, err
 	}
-	c := &change.Operation{Plan: p, Basis: b, Site: m.site, Say: m.Note, Joins: !o.noWait &&
-		m.isNewMachine(b)}
+	joins := !o.noWait && m.isNewMachine(b)
+	c := &change.Operation{Plan: p, Basis: b, Site: m.site, Say: m.Note, Joins: joins}
 	others := slices.DeleteFunc(requiredParties(p),
 		func(party string) bool { return party == membership.Operator || party == c.Here() })
 	moved := m.presentAddress(b)

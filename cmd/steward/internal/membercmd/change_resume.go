@@ -54,7 +54,7 @@ func hasCleanupOn(st *plan.Status, m plan.Machine) bool {
 func (e *earlierChange) isUntouched() bool {
 	harmless := []string{
 		membership.ActionCheckMachine, membership.ActionBackup, membership.ActionConfirmDead,
-		// the next plan uses them
+		// The next plan uses the certificates.
 		membership.ActionRequestCertificates, membership.ActionSignCertificates,
 		membership.ActionInstallCertificates,
 	}

@@ -20,8 +20,8 @@ type compactOptions struct {
 	keep, force string
 }
 
-// CompactCommand returns `steward compact`.
-func CompactCommand() *command.Spec {
+// Compact returns `steward compact`.
+func Compact() *command.Spec {
 	o := new(compactOptions)
 	return &command.Spec{
 		Name: "compact", Summary: "remove old revisions from etcd",

@@ -21,8 +21,8 @@ type defragOptions struct {
 	force                     string
 }
 
-// DefragCommand returns `steward defrag`.
-func DefragCommand() *command.Spec {
+// Defrag returns `steward defrag`.
+func Defrag() *command.Spec {
 	o := &defragOptions{minSize: "100MiB", minFragmentation: "45%", pause: maintain.DefaultPause}
 	return &command.Spec{
 		Name: "defrag", Summary: "return free pages of the databases to the disk, one member at a time",

@@ -88,8 +88,8 @@ func replaceOthers(ctx context.Context, s *command.Session, b membership.Basis, 
 	for _, e := range etcdsWithoutData(s) {
 		target := command.Target{Cluster: secondaryOf(s.Config, e), Etcd: e.Name}
 		peerURL := cmp.Or(e.URLs("initial-advertise-peer-urls")...)
-		sameHost := slices.Equal(install.HostsOf([]string{peerURL}),
-			install.HostsOf([]string{b.Adds.PeerURL}))
+		hosts := install.HostsOf([]string{peerURL})
+		sameHost := slices.Equal(hosts, install.HostsOf([]string{b.Adds.PeerURL}))
 		if !address.IsHere(peerURL) || target.Cluster == "" && !sameHost {
 			continue
 		}

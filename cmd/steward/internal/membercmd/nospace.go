@@ -18,8 +18,8 @@ type nospaceOptions struct {
 	force    string
 }
 
-// NospaceCommand returns `steward nospace`.
-func NospaceCommand() *command.Spec {
+// Nospace returns `steward nospace`.
+func Nospace() *command.Spec {
 	o := new(nospaceOptions)
 	return &command.Spec{
 		Name: "nospace", Summary: "free space in a full etcd, so that it accepts writes again",

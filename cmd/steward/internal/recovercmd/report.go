@@ -351,7 +351,9 @@ func (r *run) checkPrograms(ctx context.Context) error {
 			found[i] = out.Programs
 			if err != nil {
 				cause := &recovery.Cause{Text: err.Error()}
-				found[i] = []diagnosis.ProgramResult{{Name: "the control plane", State: diagnosis.ProgramUnseen, Cause: cause}}
+				found[i] = []diagnosis.ProgramResult{
+					{Name: "the control plane", State: diagnosis.ProgramUnseen, Cause: cause},
+				}
 			}
 		})
 	}

@@ -262,7 +262,7 @@ func (r *run) preview(ctx context.Context, c recovery.Choice) error {
 	return r.conclude(c)
 }
 
-// hasOtherWay reports whether package incident knows what to do after a step has failed in this way.
+// hasOtherWay reports whether package recovery knows what to do after a step has failed in this way.
 func hasOtherWay(c recovery.Choice, err error) bool {
 	hasFound := fail.ExitCode(err) == fail.Wanting
 	showsSalvage := c.Action == recovery.Survive && c.Use == "" && hasFound

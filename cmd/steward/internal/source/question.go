@@ -171,7 +171,7 @@ func (src *Source) chooseDespiteRevocation(ctx context.Context, r *repo.Repo) er
 		case open.IsVerified:
 			policy.AllowUnsigned = trust.OnlyRevoked
 			if err = s.Give(&s.Flags.AllowUnsigned, trust.OnlyRevoked); err == nil {
-				// the last listing has left those objects out
+				// The last listing has left those objects out.
 				src.inventory, err = timeline.TakeInventory(ctx, r)
 			}
 			if err != nil {

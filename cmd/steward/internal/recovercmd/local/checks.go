@@ -23,8 +23,7 @@ func (j *job) checkKit(ctx context.Context) (Outcome, error) {
 	words := slices.Concat([]string{"restore", "kit", "--dry-run", "--set-aside"}, j.KitFlags)
 	err := j.execute(ctx, io.Discard, j.Call.Inherit(words))
 	if _, isIncomplete := errors.AsType[*install.UnmappedHostsError](err); isIncomplete {
-		// the restore asks for the rest
-		return Outcome{}, nil
+		return Outcome{}, nil // the restore asks for the rest
 	}
 	if errors.Is(err, planner.ErrNoKit) && slices.Contains(j.KitFlags, OthersStay) {
 		return Outcome{NoKit: true}, nil

@@ -217,7 +217,7 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 			Member: recovery.ID(answer.MemberID), Revision: answer.Revision, Index: answer.Index,
 			Reach: answer.Revision + int64(answer.Unapplied()), //nolint:gosec // a count of entries
 		}
-		f.Disk.SurplusStatus = fact.Found(false) // package sides compares a member that answers
+		f.Disk.SurplusStatus = fact.Found(false) // package probe compares a member that answers
 	}
 	stored := memberHere(f.Store.Members)
 	packaged := l.findPackaged(ctx)

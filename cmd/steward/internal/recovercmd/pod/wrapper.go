@@ -145,7 +145,8 @@ func (e *etcd) compare(started *process) error {
 		if s.seen != s.actual {
 			return fail.New(fail.Usage,
 				fmt.Errorf("%s gives etcd --%s %q, which steward cannot see: it has read %q", e.args[0], s.flag, s.actual, s.seen),
-				hint.F("set %s outside of the script, or put etcd and its flags directly after --", conf.FlagVariable(s.flag)))
+				hint.F("set %s outside of the script, or put etcd and its flags directly after --",
+					conf.FlagVariable(s.flag)))
 		}
 	}
 	return nil
