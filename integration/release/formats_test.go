@@ -104,7 +104,7 @@ func writtenFormats(t *testing.T) (formats []string) {
 		formats = append(formats, "changes/"+version)
 	}
 	formats = append(formats,
-		submatches(`magic = "etcd-steward/(index/[0-9]+)`, sources["backup/changelog/index.go"])...)
+		submatches(`indexMagic = "etcd-steward/(index/[0-9]+)`, sources["backup/changelog/index.go"])...)
 	slices.Sort(formats)
 	return slices.Compact(formats)
 }

@@ -126,14 +126,14 @@ func TestEachStepChangesOneMember(t *testing.T) {
 	}
 	var want []After
 	for i, s := range []State{
-		{5, 1, 4, 4, 3},
-		{5, 1, 5, 5, 3},
-		{5, 1, 5, 5, 3},
-		{5, 1, 5, 5, 3},
-		{6, 0, 6, 6, 4},
-		{5, 0, 5, 5, 3},
-		{5, 0, 4, 5, 3},
-		{5, 0, 3, 5, 3},
+		{Voters: 5, Learners: 1, Up: 4, Started: 4, Quorum: 3},
+		{Voters: 5, Learners: 1, Up: 5, Started: 5, Quorum: 3},
+		{Voters: 5, Learners: 1, Up: 5, Started: 5, Quorum: 3},
+		{Voters: 5, Learners: 1, Up: 5, Started: 5, Quorum: 3},
+		{Voters: 6, Learners: 0, Up: 6, Started: 6, Quorum: 4},
+		{Voters: 5, Learners: 0, Up: 5, Started: 5, Quorum: 3},
+		{Voters: 5, Learners: 0, Up: 4, Started: 5, Quorum: 3},
+		{Voters: 5, Learners: 0, Up: 3, Started: 5, Quorum: 3},
 	} {
 		want = append(want, After{Step: steps[i], State: s})
 	}

@@ -68,17 +68,20 @@ func TestDetect(t *testing.T) {
 		"nothing": {nil, host.ClientSettings{}},
 		"kubeadm": {
 			map[string]string{"/etc/kubernetes/manifests/etcd.yaml": kubeadmPod},
-			host.ClientSettings{[]string{"https://127.0.0.1:2379"}, healthcheck, "/etc/kubernetes/manifests/etcd.yaml"},
+			host.ClientSettings{
+				Endpoints: []string{"https://127.0.0.1:2379"}, TLS: healthcheck,
+				Source: "/etc/kubernetes/manifests/etcd.yaml",
+			},
 		},
 		"kubespray": {
 			map[string]string{"/etc/etcd.env": kubesprayEnv},
 			host.ClientSettings{
-				[]string{"https://127.0.0.1:2379"},
-				host.ClientTLS{
+				Endpoints: []string{"https://127.0.0.1:2379"},
+				TLS: host.ClientTLS{
 					CA: "/etc/ssl/etcd/ssl/ca.pem", Cert: "/etc/ssl/etcd/ssl/admin-node1.pem",
 					Key: "/etc/ssl/etcd/ssl/admin-node1-key.pem",
 				},
-				"/etc/etcd.env",
+				Source: "/etc/etcd.env",
 			},
 		},
 		"a package, without TLS": {
@@ -92,9 +95,9 @@ func TestDetect(t *testing.T) {
 				"/etc/etcd/etcd.conf": "ETCD_LISTEN_CLIENT_URLS='https://10.0.0.11:2379'\nETCD_TRUSTED_CA_FILE=/ca\nETCD_CERT_FILE=/c\nETCD_KEY_FILE=/k\n",
 			},
 			host.ClientSettings{
-				[]string{"https://10.0.0.11:2379"},
-				host.ClientTLS{CA: "/ca", Cert: "/c", Key: "/k"},
-				"/etc/etcd/etcd.conf",
+				Endpoints: []string{"https://10.0.0.11:2379"},
+				TLS:       host.ClientTLS{CA: "/ca", Cert: "/c", Key: "/k"},
+				Source:    "/etc/etcd/etcd.conf",
 			},
 		},
 		"nonsense is passed over": {

@@ -117,12 +117,17 @@ func (o *disarmOptions) run(ctx context.Context, s *command.Session) error {
 			}
 		}
 	}
-	return s.Answer(map[string]any{"disarmed": alarms, "dry_run": s.Flags.DryRun}, func(p *term.Page) {
+	return s.Answer(disarmAnswer{Disarmed: alarms, DryRun: s.Flags.DryRun}, func(p *term.Page) {
 		if len(alarms) > 0 {
 			p.Line("%s", title)
 		}
 		printAlarms(p, alarms)
 	})
+}
+
+type disarmAnswer struct {
+	Disarmed []maintain.Alarm `json:"disarmed"`
+	DryRun   bool             `json:"dry_run"`
 }
 
 // disarm disarms alarms, and checks that they are not raised again at once.
