@@ -188,9 +188,9 @@ func (f *follower) followVerdict(ctx context.Context, v timeline.Verdict) error 
 		return cmp.Or(f.contradicted(ctx, v.Why), errors.New(v.Why)) // locate again, on the next timeline
 	case timeline.CannotTell:
 		return f.doubt(ctx)
-	default:
-		return nil
+	case timeline.Same:
 	}
+	return nil
 }
 
 // doubt leaves a gap, because nothing shows that the cluster continues the log. The snapshot that it demands

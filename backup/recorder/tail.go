@@ -238,9 +238,9 @@ func (t *tail) compareCheck(passed object.Revision) error {
 		return newTrouble(historyChanged, c.Revision, "%s", v.Why)
 	case timeline.CannotTell:
 		return newTrouble(uncompared, c.Revision, "%s", v.Why)
-	default:
-		return nil
+	case timeline.Same:
 	}
+	return nil
 }
 
 // addProgress notes that everything up to a revision has been sent.

@@ -67,8 +67,8 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 	if err = cmp.Or(object.ExceptRefusal(failed), err); err != nil {
 		return "", err
 	}
-	if newer := cmp.Or(l.docs.Trust.Newer(), failed); newer != nil { // backups must go on
-		return newer.Error(), nil
+	if newer := cmp.Or(l.docs.Trust.Newer(), failed); newer != nil {
+		return newer.Error(), nil //nolint:nilerr // only a warning, since backups must go on
 	}
 	return l.warning(s), nil
 }

@@ -165,7 +165,7 @@ func (k FactKind) Of(rev object.Revision, value uint64) Fact {
 		value &= math.MaxUint8
 	case FactRecord:
 		value &= math.MaxUint16
-	default:
+	case FactEvents, FactSpan, FactKeys, FactHash, FactEmpty:
 	}
 	return Fact{FactSubject{Kind: k, Revision: rev}, value}
 }

@@ -186,7 +186,7 @@ func (d *Documents) ReadDated(ctx context.Context, key string) (doc []byte, info
 	case got != nil:
 		doc, err = io.ReadAll(io.LimitReader(got, MaxDocument+1))
 		if errors.Join(err, got.Close()) == nil {
-			return doc, got.Info, got.Now, d.CheckVersion(ctx, key, doc, got.Info.Modified)
+			return doc, got.Info, got.Now, d.CheckVersion(ctx, key, doc, got.Modified)
 		}
 	}
 	doc, info, err = d.ReadVersion(ctx, key)
