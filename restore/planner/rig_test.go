@@ -76,6 +76,10 @@ func (s fixedSources) KeepIdentities([]age.Identity)                           {
 func (s fixedSources) BackupInto(string)                                       {}
 func (s fixedSources) Beside(cluster.Secondary) Sources                        { return s }
 
+func (s fixedSources) AccessTo(*host.Machine, *host.Workload) (probe.Access, error) {
+	return s.Access()
+}
+
 // Where the kubelet reads manifests, and where steward holds them back.
 const (
 	manifests = "etc/kubernetes/manifests/"
