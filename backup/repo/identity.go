@@ -58,6 +58,14 @@ func UnreadableIdentity(ctx context.Context, r *Repo) error {
 	return nil
 }
 
+// NewerIdentity returns the refusal of an identity of a newer version, or nil. No backup is stored then.
+func NewerIdentity(ctx context.Context, r *Repo) error {
+	if err := r.owner.readOnce(ctx); errors.Is(err, object.ErrNewerFormat) {
+		return err
+	}
+	return nil
+}
+
 // readOnce reads the identity unless it was read before.
 func (o *owner) readOnce(ctx context.Context) error {
 	if o.read.Load() {

@@ -186,7 +186,7 @@ func TestNewerVersions(t *testing.T) {
 			}
 			today, next := fmt.Sprintf("%s/%d", kind, known[kind]), fmt.Sprintf("%s/%d", kind, known[kind]+1)
 			if doc, _ := object.Seal(kind, known[kind], map[string]int{"n": 1}); object.Newer(doc) != nil {
-				t.Errorf("package sealed does not know %s", today)
+				t.Errorf("package object does not know %s", today)
 			}
 			key, doc := s.put(want.key, next, true, s.host.Signer)
 			for _, c := range newerCommands {

@@ -30,8 +30,9 @@ type Backup struct {
 	First          time.Time     // when the oldest backup began
 	// Unreadable is why the store does not return a backup that is newer than Newest; "": there is none.
 	Unreadable string
-	// NewerFormat is set if that is because a later release has written a document.
-	NewerFormat bool
+	// Newer is the refusal of a later release's document that stops backups, or a restore of the newest
+	// point. NewerForPrunes is that of one which only stops prunes.
+	Newer, NewerForPrunes error
 	// Ahead is the date of a backup that lies in the future, and AheadHost its maker; zero: there is none.
 	// OnlyAhead reports that no other backup tells how fresh the store is.
 	Ahead     time.Time

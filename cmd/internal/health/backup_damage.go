@@ -25,14 +25,22 @@ var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}
 
 // judgeSnapshots reports damaged backups. IDs sort by time.
 func (b backupJudge) judgeSnapshots() {
-	if b.Unreadable != "" && b.Err == nil {
-		next := hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}")
-		if b.NewerFormat {
-			next = hint.F("install the newest version that any master has: {steward version}")
-		}
+	upgrade := hint.F("upgrade steward on this machine; to compare it with the other masters: {steward version}")
+	switch {
+	case b.Err != nil:
+	case b.Newer != nil:
+		b.add(Critical, "backup-store", 0, draft{
+			Text: "this steward is too old for the store", Evidence: b.Newer.Error(),
+			NotReady: "store: " + b.Newer.Error(), Next: upgrade,
+		})
+	case b.Unreadable != "":
 		b.add(Critical, "backup-store", 0, draft{
 			Text: "the newest backup is unreadable", Evidence: b.Unreadable, NotReady: "store: " + b.Unreadable,
-			Next: next,
+			Next: hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}"),
+		})
+	case b.NewerForPrunes != nil:
+		b.add(Warning, "backup-store", 0, draft{
+			Text: "this steward is too old to prune the store", Evidence: b.NewerForPrunes.Error(), Next: upgrade,
 		})
 	}
 	switch {

@@ -94,6 +94,14 @@ var backupCases = []judgeCase{
 		in.Backup = &Backup{Configured: true, Err: errors.New("no route"), Hint: "check the network"}
 	}, []finding{{Warning, "backup-store", "", "no route", "check the network"}}},
 	{
+		"a newer history", func(in *Input) { in.Backup.Newer = errors.New("origin/2") },
+		[]finding{{Critical, "backup-store", "", "origin/2", "upgrade steward"}},
+	},
+	{
+		"a newer policy", func(in *Input) { in.Backup.NewerForPrunes = errors.New("policy/2") },
+		[]finding{{Warning, "backup-store", "", "policy/2", "upgrade steward"}},
+	},
+	{
 		"no backup", func(in *Input) { in.Backup = &Backup{Configured: true, Store: "s3://b/p"} },
 		[]finding{{Critical, "backup-none", "", "s3://b/p", "backup create"}},
 	},

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/internal/health"
@@ -58,6 +59,7 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	case err != nil:
 		return &health.Backup{Configured: true, Store: k.Config.Store, Err: err, Hint: k.Hint(err)}, nil
 	}
+	f.Backup.Newer = cmp.Or(repo.NewerIdentity(ctx, r), f.Backup.Newer)
 	f.Backup.Upkeep.Plan = <-open
 	k.facts.Store(f)
 	return &f.Backup, f.Listing
@@ -86,7 +88,10 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	}
 	b.CAKeys, b.SharedWith = UndecidedCAKeys(k.Config, k.Cluster, k.Machine), k.sharedDataDir()
 	b.Upkeep.Rename = k.readRename(ctx, rd)
-	b.Upkeep.Policies, _ = pruning.Policies(ctx, r, b.Read) // they decide only about a warning
+	// The policies decide only about a warning, so other errors are ignored.
+	if b.Upkeep.Policies, err = pruning.Policies(ctx, r, b.Read); object.IsRefusal(err) {
+		b.NewerForPrunes = err
+	}
 	lapse, err := pruning.Check(ctx, r, c, k.Config, k.Cluster, b.Read)
 	if lapse != nil {
 		b.Unpruned, b.UnprunedNext = lapse.Why, lapse.Next

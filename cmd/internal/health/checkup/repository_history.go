@@ -18,9 +18,7 @@ func (r reader) readBreaks(ctx context.Context) (err error) {
 	if r.History, err = timeline.ReadHistory(ctx, r.repo, r.catalog); err != nil {
 		return err
 	}
-	if newer := r.History.Newer(); newer != nil { // then nobody can tell which backup is the newest
-		r.Backup.Unreadable, r.Backup.NewerFormat = newer.Error(), true
-	}
+	r.Backup.Newer = r.History.Newer()
 	r.Backup.Unchecked = r.History.Unchecked()
 	r.Backup.ForcedIDs = r.History.Forced()
 	for _, open := range r.History.Open() {

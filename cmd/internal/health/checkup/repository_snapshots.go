@@ -52,8 +52,9 @@ func (r reader) readSnapshots(ctx context.Context) (err error) {
 	}
 	for _, row := range r.Listing.Backups {
 		if b.Unreadable == "" && row.Unreadable && string(row.ID) > b.NewestID && r.mayBeOurs(row) {
-			b.Unreadable, b.NewerFormat = row.Problem, row.Newer() != nil
+			b.Unreadable, b.Newer = row.Problem, cmp.Or(b.Newer, row.Newer())
 		}
+		b.NewerForPrunes = cmp.Or(b.NewerForPrunes, row.Newer())
 		if r.isDamaged(row) {
 			b.Damaged = append(b.Damaged, health.DamagedBackup{ID: string(row.ID), Problem: row.Problem})
 		}

@@ -41,7 +41,7 @@ func (s *Session) Repository(ctx context.Context) (*repo.Repo, error) {
 		return r, err
 	}
 	s.Warn("%v", err)
-	if errors.Is(err, store.Unreadable) {
+	if errors.Is(err, store.Unreadable) || errors.Is(err, object.ErrNewerFormat) {
 		return r, nil
 	}
 	s.Warn("reading continues; put that file back from the bucket's versions or from a copy")
