@@ -159,7 +159,10 @@ func (o *CopyOptions) compareStores(ctx context.Context) (*copies.Comparison, er
 		return nil, err
 	}
 	if _, ok := o.From.Identity(); !ok {
-		// An intact identity that is not in use has another name or a newer format.
+		if err := repo.NewerIdentity(ctx, o.From); err != nil {
+			return nil, err
+		}
+		// An intact identity that is not in use has another name.
 		_, lost := readSealed(ctx, o.From, identityKey)
 		if lost == nil || len(listed.Have.Backups()) == 0 {
 			return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, o.From.Store()),

@@ -176,7 +176,7 @@ func (c *copier) copyLogMarks(ctx context.Context, from *repo.Catalog, out *Copi
 	}
 	for _, t := range from.VerifiedChanges {
 		wrote, err := c.o.To.Marks().TakeVerifiedRanges(ctx, c.o.From.Marks(), t)
-		if err != nil {
+		if object.ExceptRefusal(err) != nil { // a lost result only costs a verification
 			return err
 		}
 		if wrote {

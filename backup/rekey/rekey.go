@@ -149,7 +149,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := repo.UnreadableIdentity(ctx, r.From); err != nil {
+	if err := cmp.Or(repo.UnreadableIdentity(ctx, r.From), repo.NewerIdentity(ctx, r.From)); err != nil {
 		return nil, damage.Wanting(ctx, err)
 	}
 	if _, ok := r.From.Identity(); !ok || len(catalog.Backups()) == 0 {

@@ -25,6 +25,9 @@ var newerCommands = [][2]string{
 	{"older", `steward restore data-dir --id "$OLDER" --data-dir "$PWD/again" --single --name m1 --dry-run \
 		--initial-advertise-peer-urls http://127.0.0.1:2380 --owner "$(id -u):$(id -g)" >&2`},
 	{"kit", `steward restore kit --host m1 --to kit --dry-run >&2`},
+	// One segment is damaged on purpose, so its line and the exit code are left out.
+	{"copy", `rm -rf second; mkdir second; { steward backup copy --to second || true; } > copied
+		sed '/\.chg\./d' copied >&2; test "$(grep -cE '^7 copied|^copied 1 node kit' copied)" = 2`},
 	{"verify", `STEWARD_IDENTITY= steward backup verify --all`},
 	{"prune", `steward backup prune --keep-last 1 --allow-large --yes >&2`},
 	{"create", `steward backup create --recipient "$RECIPIENT" >&2`},
@@ -37,11 +40,11 @@ const ofHistory = "newest verify prune"
 // must succeed. In a key, ID is the live cluster, NEW its timeline, LAST its backup, and OLD the timeline
 // before.
 var newerKinds = map[string]struct{ key, stops string }{
-	"repository": {"repository.json", "prune create"},
-	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory},
+	"repository": {"repository.json", "copy prune create"},
+	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory + " copy"},
 	"successor":  {"successors/ID.json", ofHistory},
 	"signers":    {"signers/00000002.json", "newest older kit verify prune"},
-	"kit":        {"kits/m1/*.json", "kit verify"},
+	"kit":        {"kits/m1/*.json", "kit copy verify"},
 	"prune":      {"plans/prune-01MBJ26KS23PY0093CWWVGBKHD.json", "verify prune"},
 	"policy":     {"coordination/retention/policies/m1.json", "verify prune"},
 	"lease":      {"coordination/prune.lease.json", "prune"},

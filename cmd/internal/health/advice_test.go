@@ -57,7 +57,7 @@ func refusal(v *probe.View, command string) error {
 	case "backup create", "backup list", "backup verify", "doctor", "config show", "member list", "plan list",
 		"alarm list", "restore data-dir", "restore plan", "restore survivor", "backup kit":
 	case "backup copy", "backup trust", "setup", "setup --join", "setup --ca-keys", "setup --ca-keys=false":
-	case "plan status", "recover", "restore rollback":
+	case "plan status", "recover", "restore rollback", "version":
 	case "tls check", "tls init", "tls issue", "tls recover", "tls rotate":
 	case "pause", "pause --end", "drill --identity", "identity check", "setup --pin", "setup --card":
 	default:

@@ -25,7 +25,7 @@ var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}
 
 // judgeSnapshots reports damaged backups. IDs sort by time.
 func (b backupJudge) judgeSnapshots() {
-	upgrade := hint.F("upgrade steward on this machine; to compare it with the other masters: {steward version}")
+	upgrade := hint.F("install the newest version that any master has: {steward version}")
 	switch {
 	case b.Err != nil:
 	case b.Newer != nil:

@@ -95,11 +95,11 @@ var backupCases = []judgeCase{
 	}, []finding{{Warning, "backup-store", "", "no route", "check the network"}}},
 	{
 		"a newer history", func(in *Input) { in.Backup.Newer = errors.New("origin/2") },
-		[]finding{{Critical, "backup-store", "", "origin/2", "upgrade steward"}},
+		[]finding{{Critical, "backup-store", "", "origin/2", "install the newest version"}},
 	},
 	{
 		"a newer policy", func(in *Input) { in.Backup.NewerForPrunes = errors.New("policy/2") },
-		[]finding{{Warning, "backup-store", "", "policy/2", "upgrade steward"}},
+		[]finding{{Warning, "backup-store", "", "policy/2", "install the newest version"}},
 	},
 	{
 		"no backup", func(in *Input) { in.Backup = &Backup{Configured: true, Store: "s3://b/p"} },
