@@ -35,7 +35,8 @@ func TestWaitsOfPodsEnd(t *testing.T) {
 
 // inDaemon types a command as in the pod of stewardd.
 func (s *statefulSet) inDaemon(args ...string) (string, error) {
-	return s.try(&pod{enter: s.spare.enter, env: s.env}, append(args, "--config", filepath.Join(s.dir, "stewardd.yaml"))...)
+	in := &pod{steward: s.spare.steward, enter: s.spare.enter, env: s.env}
+	return s.try(in, append(args, "--config", filepath.Join(s.dir, "stewardd.yaml"))...)
 }
 
 // asDaemon repeats such a command until it works.

@@ -100,7 +100,7 @@ func (t *targets) addFile(f File) {
 	t.addRole(r)
 }
 
-// addEndpoint approaches a listener as steward does, or as a peer if the port is that of this machine's
+// addEndpoint approaches a listener as a client, or as a peer if the port is that of this machine's
 // peers.
 func (t *targets) addEndpoint(url, port string) {
 	k := t.newClient("server", "", nil, t.TLS)

@@ -46,7 +46,7 @@ func TestRotateForgottenClient(t *testing.T) {
 	stop := m.knock(conf)
 	tr.start(first)().want(t, fail.Unsafe, "clients cannot connect to "+first+": 127.0.0.1")
 	stop()
-	if !strings.Contains(tr.log(), "m1: 127.0.0.1 (act.test, process") {
+	if !strings.Contains(tr.log(), "m1: 127.0.0.1 (rollout.test, process") {
 		t.Error("the client was not listed")
 	}
 	m.accepts(true, "the old CA's certificate", conf)
