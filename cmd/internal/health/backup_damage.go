@@ -30,7 +30,7 @@ func (b backupJudge) judgeSnapshots() {
 	case b.Err != nil:
 	case b.Newer != nil:
 		b.add(Critical, "backup-store", 0, draft{
-			Text: "this steward is too old for the store", Evidence: b.Newer.Error(),
+			Text: "this release is too old for the store", Evidence: b.Newer.Error(),
 			NotReady: "store: " + b.Newer.Error(), Next: upgrade,
 		})
 	case b.Unreadable != "":
@@ -40,7 +40,7 @@ func (b backupJudge) judgeSnapshots() {
 		})
 	case b.NewerForPrunes != nil:
 		b.add(Warning, "backup-store", 0, draft{
-			Text: "this steward is too old to prune the store", Evidence: b.NewerForPrunes.Error(), Next: upgrade,
+			Text: "this release is too old to prune the store", Evidence: b.NewerForPrunes.Error(), Next: upgrade,
 		})
 	}
 	switch {

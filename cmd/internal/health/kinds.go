@@ -151,7 +151,7 @@ var Kinds = declareKinds([]kindRow{
 	// warning at 2 intervals (12 h), critical at 8 (48 h): The newest good backup is old.
 	row(BackupStale, TraitOfBackups, TraitOwnAlert, TraitCriticalAlert),
 	// warning; critical for the newest backup: The store is unreadable, or that backup is archived or lacks
-	// its KMS key, or this steward is too old for a stored document. If the store fails stewardd, the finding
+	// its KMS key, or a stored document needs a newer release. If the store fails stewardd, the finding
 	// says since when nothing has been stored.
 	row("backup-store", TraitOfBackups),
 	// info: No store is configured here.

@@ -117,13 +117,13 @@ func (c *collector) addRemote(url string, k client, probes []*Probe) {
 }
 
 // findDaemon returns a running stewardd whose certificate is not steward's: its own, or a stale copy.
-func (c *collector) findDaemon(steward client) []client {
+func (c *collector) findDaemon(own client) []client {
 	for _, dir := range []string{"/run/credentials/stewardd.service", host.CopiedCredentials} {
 		k := c.newClient("stewardd", "stewardd", c.Endpoints, host.ClientTLS{
-			CA: dir + "/etcd-ca", Cert: dir + "/etcd-cert", Key: dir + "/etcd-key", ServerName: steward.serverName,
+			CA: dir + "/etcd-ca", Cert: dir + "/etcd-cert", Key: dir + "/etcd-key", ServerName: own.serverName,
 		})
 		if k.certificate() != nil &&
-			(!slices.Equal(k.cert.Data, steward.cert.Data) || !slices.Equal(k.ca.Data, steward.ca.Data)) {
+			(!slices.Equal(k.cert.Data, own.cert.Data) || !slices.Equal(k.ca.Data, own.ca.Data)) {
 			return []client{k}
 		}
 	}

@@ -63,7 +63,7 @@ func (tr trial) enable(ca *pki.Authority) {
 	var secure *load.Writer
 	mixed(func() { secure = m.write("/tls/", clientOf(ca)) })
 	tr.awaitLine("waiting for the plaintext clients")
-	if !strings.Contains(tr.log(), "127.0.0.1 (act.test, process") || tr.status().RollbackOver {
+	if !strings.Contains(tr.log(), "127.0.0.1 (rollout.test, process") || tr.status().RollbackOver {
 		m.t.Error("the plaintext client was not named, or not waited for")
 	}
 	report := plain.Stop()
