@@ -121,7 +121,7 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 func (r *Repo) proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, error) {
 	if s.Proof == "" {
 		if _, sum := r.adoptedSegments.Find(s.Key); sum != (object.SHA256{}) {
-			body = &provenBody{ReadCloser: body, key: s.Key, want: sum, sum: sha256.New()}
+			body = &provenBody{ReadCloser: body, want: sum, sum: sha256.New()}
 		}
 		return body, nil
 	}
@@ -130,12 +130,11 @@ func (r *Repo) proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, erro
 		return nil, errors.Join(fmt.Errorf("read segment %s: %w: no proof in its name", s.Key,
 			object.ErrDamaged), body.Close())
 	}
-	return &provenBody{ReadCloser: body, key: s.Key, want: proof.Sum, sum: sha256.New()}, nil
+	return &provenBody{ReadCloser: body, want: proof.Sum, sum: sha256.New()}, nil
 }
 
 type provenBody struct {
 	io.ReadCloser
-	key  string
 	want [sha256.Size]byte
 	sum  hash.Hash
 }
@@ -145,8 +144,7 @@ func (p *provenBody) Read(b []byte) (int, error) {
 	n, err := p.ReadCloser.Read(b)
 	p.sum.Write(b[:n])
 	if errors.Is(err, io.EOF) && [sha256.Size]byte(p.sum.Sum(nil)) != p.want {
-		return n, fmt.Errorf("read segment %s: %w: its bytes do not have the signed hash", p.key,
-			object.ErrDamaged)
+		return n, fmt.Errorf("%w: its bytes do not have the signed hash", object.ErrDamaged)
 	}
 	return n, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -55,7 +56,7 @@ func CompleteFork(ctx context.Context, r *repo.Repo, fork object.Timeline, host 
 			continue
 		}
 		if err := copySegment(ctx, r, s, fork); err != nil && !errors.Is(err, store.Exists) {
-			return err
+			return fmt.Errorf("copy segment %s: %w", s.Key, err)
 		}
 	}
 	return copyAsVariant(ctx, r, base, fork, host)

@@ -139,7 +139,7 @@ func (o *ordeal) badRunInputs(otherCode string) []badInput {
 		{"a mistyped code", o.withCode(o.code[1:]), joining, 2, "typo in the plan code"},
 		{"another plan's code", o.withCode(otherCode), joining, 4, "the code does not fit"},
 		{"a mistyped cluster", nil, o.commandOn(m2, "run", o.plan.ID, "--cluster", "b"), 2, "not found"},
-		{"a plan in a newer format", o.withDocument(document, 99, "", ""), joining, 1, "newer"},
+		{"a plan in a newer format", o.withDocument(document, 99, "", ""), joining, 4, "newer"},
 		{
 			"a plan of another version", o.withDocument(document, 2, `"title"`, `"novelty":1,"title"`),
 			joining,

@@ -33,6 +33,9 @@ var newerCommands = [][2]string{
 	{"create", `steward backup create --recipient "$RECIPIENT" >&2`},
 }
 
+// newerCodes are the exit codes besides a refusal's: that of a verification's report, and of the script "copy".
+var newerCodes = map[string]string{"verify": "3", "copy": "1"}
+
 // ofHistory are the commands that need to know which history counts.
 const ofHistory = "newest verify prune"
 
@@ -201,6 +204,8 @@ func TestNewerVersions(t *testing.T) {
 					t.Errorf("%s should stop: %t; got %v\n%s", c[0], stops, err, problems)
 				case damageWords.MatchString(out + problems):
 					t.Errorf("%s reports damage:\n%s%s", c[0], out, problems)
+				case stops && err.Error() != "exit status 4" && err.Error() != "exit status "+newerCodes[c[0]]:
+					t.Errorf("%s ends with %v:\n%s", c[0], err, problems)
 				}
 			}
 			now, _ := os.ReadFile(s.dir + "/store/main/" + key)

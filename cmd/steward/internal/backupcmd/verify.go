@@ -107,7 +107,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	n := len(rep.Problems()) + rep.ImplausibleCount - len(rep.Implausible)
 	if n == 0 && rep.Newer != nil {
-		return damage.Wanting(ctx, rep.Newer)
+		return command.Answered(damage.Wanting(ctx, rep.Newer))
 	}
 	if unread := len(rep.Unreadable()); n == 0 && unread > 0 {
 		return unreadableObjects(unread, rep.Store)

@@ -146,6 +146,15 @@ func (s *Session) TrustPolicy() (*trust.Policy, error) {
 	return policy, nil
 }
 
+// refuseNewer gives all commands the same exit code for a document of a newer version, wherever they meet it.
+// Deeper down, fail.Unsafe would be taken for a verdict on the cluster.
+func refuseNewer(err error) error {
+	if errors.Is(err, object.ErrNewerFormat) && !errors.Is(err, errAnswered) {
+		return fail.Refused(err, "")
+	}
+	return err
+}
+
 // noteNewer names a document of a newer version that the command did not depend on.
 func (s *Session) noteNewer() {
 	for _, r := range s.Repos {

@@ -242,7 +242,7 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 	}
 	if err == nil {
 		s.noteEtcdctlHabits()
-		err = s.adviseVersions(run(ctx, s))
+		err = refuseNewer(s.adviseVersions(run(ctx, s)))
 	}
 	s.Bars.Close(err == nil)
 	if err == nil || fail.ExitCode(err) == fail.Wanting { // else the command has given no answer
