@@ -12,7 +12,7 @@ jobs:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - uses: actions/setup-go@v5
-        with: {go-version: 1.26.x, check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: 1.27.x, check-latest: true, cache-dependency-path: "**/go.sum"}
       - name: Check that the tag has the number of the sources
         run: test "$GITHUB_REF_NAME" = "v$(cat internal/version/VERSION)"
       - run: env -u CI make test test-guards test-extended

@@ -11,7 +11,7 @@ jobs:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - uses: actions/setup-go@v5
-        with: {go-version: 1.26.x, check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: 1.27.x, check-latest: true, cache-dependency-path: "**/go.sum"}
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/...
   # A hosted job ends after six hours, so several share each long part.
   soak:
@@ -48,7 +48,7 @@ jobs:
           - mutants
     runs-on: ubuntu-24.04
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The kubelets of the test machines need the host's cgroup controllers.
       options: --privileged --init --cgroupns=host
       # The machines' disks are overlays, which cannot lie on the container's own.

@@ -14,6 +14,6 @@ jobs:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - uses: actions/setup-go@v5
-        with: {go-version: 1.26.x, check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: 1.27.x, check-latest: true, cache-dependency-path: "**/go.sum"}
       # With CI set, a test fails if it needs root or a program that is missing. .ci/run has both.
       - run: env -u CI make ${{ matrix.target }}

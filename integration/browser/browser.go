@@ -16,7 +16,7 @@ import (
 )
 
 // axeVersion is the version of axe-core that integration/setup installs.
-const axeVersion = "4.14.1"
+const axeVersion = "4.14.2"
 
 // callLimit bounds one call. It finds what hangs, and measures nothing.
 const callLimit = 3 * time.Minute

@@ -22,6 +22,9 @@ bin/tools/nfpm: $(call source,nfpm)
 	$(COMPILE) github.com/goreleaser/nfpm/v2/cmd/nfpm
 bin/tools/kwok: $(call source,kubernetes)
 	$(COMPILE) sigs.k8s.io/kwok/cmd/kwok
+# The linter checks no code of a later Go than the one that has compiled it.
+bin/tools/golangci-lint: $(call source,golangci-lint)
+	$(COMPILE) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 # conda-forge's MinIO is too old: it ignores If-Match for a missing object.
 bin/tools/minio: $(call source,minio)
 	$(COMPILE) github.com/minio/minio
@@ -42,8 +45,6 @@ bin/tools/kubernetes-1.34/kubectl:
 	@$(T)/conda kubernetes-client=1.34.3 $@
 bin/tools/kubernetes-1.34/kubelet bin/tools/kubernetes-1.34/kubeadm:
 	@$(T)/conda kubernetes-node=1.34.3 $@
-bin/tools/golangci-lint:
-	@$(T)/conda golangci-lint=2.12.2 $@
 bin/tools/helm:
 	@$(T)/conda kubernetes-helm=4.2.0 $@
 bin/tools/garage:
@@ -58,8 +59,6 @@ bin/tools/coredns:
 bin/tools/helm:
 	GOBIN="$(CURDIR)/$(@D)" go install helm.sh/helm/v4/cmd/helm@v4.2.0
 export STEWARD_KUBERNETES ?= 1.36
-bin/tools/golangci-lint: $(call source,golangci-lint)
-	$(COMPILE) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 endif
 
 # The release that must be able to share a plan with this version. It needs the repository's history.

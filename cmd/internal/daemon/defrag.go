@@ -76,7 +76,7 @@ func (r *defragRun) run(ctx context.Context) error {
 		d.Steps = d.Steps[:1]
 		r.log.Info("next member", "member", d.Steps[0].Name, "size", d.Steps[0].Size, "in_use", d.Steps[0].InUse)
 		if _, err := r.etcd.Defrag(ctx, d, maintain.Options{}); err != nil {
-			return fmt.Errorf("%w: %w", errNoRetry, &etcdError{err})
+			return fmt.Errorf("%w: %w", errNoRetry, etcdError{err})
 		}
 		if r.done = append(r.done, d.Steps[0].Member); last {
 			r.log.Info("defragmented", "members", len(r.done))
@@ -95,7 +95,7 @@ func (r *defragRun) planNext(ctx context.Context) (maintain.Defrag, error) {
 		_, err = v.OneCluster()
 	}
 	if err != nil {
-		return maintain.Defrag{}, &etcdError{err}
+		return maintain.Defrag{}, etcdError{err}
 	}
 	cfg := r.c.cfg.Defrag
 	d := maintain.PlanDefrag(v, maintain.Rule{All: true})
@@ -109,7 +109,7 @@ func (r *defragRun) planNext(ctx context.Context) (maintain.Defrag, error) {
 	// Also without steps: a member that does not answer may be the one with the large file.
 	if err := checkAllHealthy(v, d); err != nil {
 		// As text, since a refusal is final and this one may end in a moment.
-		return d, fail.Hint(&etcdError{errors.New(err.Error())}, hint.F("{steward health}"))
+		return d, fail.Hint(etcdError{errors.New(err.Error())}, hint.F("{steward health}"))
 	}
 	if len(d.Steps) == 0 {
 		r.log.Info("nothing to defragment", "min_reclaimable", cfg.MinReclaimable.String())

@@ -246,7 +246,7 @@ func reason(err error) string {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "timeout"
 	}
-	var etcd *etcdError
+	var etcd etcdError
 	if errors.As(err, &etcd) {
 		return "etcd"
 	}
@@ -257,7 +257,7 @@ func reason(err error) string {
 type etcdError struct{ error }
 
 // Unwrap returns the cause.
-func (e *etcdError) Unwrap() error { return e.error }
+func (e etcdError) Unwrap() error { return e.error }
 
 // kindLabel returns a kind of store error as a label: "access-denied".
 func kindLabel(k store.Kind) string { return strings.ReplaceAll(string(k), " ", "-") }

@@ -222,11 +222,11 @@ func TestReason(t *testing.T) {
 		reason, hint string
 	}{
 		{errors.New("x"), "other", ""},
-		{&etcdError{fail.Hint(errors.New("refused connection"), "look at etcd")}, "etcd", "look at etcd"},
-		{&etcdError{fmt.Errorf("upload: %w", denied)}, "store-access-denied", store.HintFor(denied)},
-		{&etcdError{fail.Refused(errors.New("another cluster"), "no")}, "refused", "no"},
-		{&etcdError{&os.PathError{Op: "write", Err: syscall.ENOSPC}}, "disk-full", ""},
-		{&etcdError{&os.PathError{Op: "open", Err: syscall.EACCES}}, "permission", ""},
+		{etcdError{fail.Hint(errors.New("refused connection"), "look at etcd")}, "etcd", "look at etcd"},
+		{etcdError{fmt.Errorf("upload: %w", denied)}, "store-access-denied", store.HintFor(denied)},
+		{etcdError{fail.Refused(errors.New("another cluster"), "no")}, "refused", "no"},
+		{etcdError{&os.PathError{Op: "write", Err: syscall.ENOSPC}}, "disk-full", ""},
+		{etcdError{&os.PathError{Op: "open", Err: syscall.EACCES}}, "permission", ""},
 		{fmt.Errorf("work: %w", context.DeadlineExceeded), "timeout", ""},
 		{fmt.Errorf("%w: x", coord.ErrLeaseLost), "lease-lost", ""},
 		{fail.New(fail.Wanting, errors.New("damage"), ""), "found-wanting", ""},

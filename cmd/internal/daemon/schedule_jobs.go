@@ -132,7 +132,7 @@ func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.Snaps
 		},
 	})
 	if err != nil {
-		return "", &etcdError{err} // reason checks for other causes first
+		return "", etcdError{err} // reason checks for other causes first
 	}
 	log.Info("backup done", "id", m.ID, "revision", m.Database.Revision, "keys",
 		m.Database.Keys, "bytes", m.Database.Size, "stored", m.Object.Size, "member", m.Source.MemberName,

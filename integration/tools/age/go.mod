@@ -1,7 +1,7 @@
 // Tool module: builds real binaries for the tests; nothing of it is shipped.
 module etcd-steward/integration/tools/age
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	filippo.io/age/cmd/age
@@ -9,7 +9,7 @@ tool (
 )
 
 require (
-	filippo.io/age v1.3.2 // indirect
+	filippo.io/age v1.4.0 // indirect
 	filippo.io/edwards25519 v1.2.0 // indirect
 	filippo.io/hpke v0.4.0 // indirect
 	filippo.io/nistec v0.0.4 // indirect

@@ -1,7 +1,7 @@
 // Tool module: builds real binaries for the tests; nothing of it is shipped.
 module etcd-steward/integration/tools/etcd-3.5.7
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

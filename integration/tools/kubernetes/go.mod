@@ -2,7 +2,7 @@
 // staging modules by directories; here they are the published ones.
 module etcd-steward/integration/tools/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	k8s.io/kubernetes/cmd/kube-apiserver

@@ -1,7 +1,7 @@
 // Tool module: builds real binaries for the tests; nothing of it is shipped.
 module etcd-steward/integration/tools/minio
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/minio/minio
 

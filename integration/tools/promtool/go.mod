@@ -1,7 +1,7 @@
 // Tool module: tests the rules in docs/monitoring; nothing of it is shipped.
 module etcd-steward/integration/tools/promtool
 
-go 1.26.7
+go 1.27.0
 
 tool github.com/prometheus/prometheus/cmd/promtool
 

@@ -1,7 +1,7 @@
 // Tool module: builds real binaries for the tests; nothing of it is shipped.
 module etcd-steward/integration/tools/seaweedfs
 
-go 1.26.6
+go 1.27.0
 
 tool github.com/seaweedfs/seaweedfs/weed
 

@@ -16,14 +16,15 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/nicholas-fedor/shoutrrr/pkg/format"
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
 
-// ChildCommand is the argument with which this program must call Child. shoutrrr cannot be cancelled, reads
-// responses without a limit and uses the global HTTP client, so it runs in a process that can be killed.
+// ChildCommand is the argument with which this program must call Child. shoutrrr parses what foreign servers
+// send, in a client for each service, so it runs in a process that has none of the store's keys and can be
+// killed.
 const ChildCommand = "deliver"
 
 // sendLimit bounds one delivery.
@@ -92,7 +93,9 @@ func Child(stdin io.Reader, stdout io.Writer) error {
 	guard := &guardedTransport{next: http.DefaultTransport}
 	http.DefaultTransport = guard
 	var r response
-	err := sendHere(context.Background(), req, guard)
+	ctx, cancel := context.WithTimeout(context.Background(), sendLimit)
+	defer cancel()
+	err := sendHere(ctx, req, guard)
 	if partial, ok := errors.AsType[partialError](err); ok {
 		r = response{Failure: partial.Error(), Partial: true}
 	} else if err != nil {
@@ -109,23 +112,17 @@ func sendHere(ctx context.Context, req request, guard *guardedTransport) error {
 	if err != nil {
 		return err
 	}
-	// The clients of some services follow redirects and ignore proxies.
 	switch s := service.(type) {
 	case *smtp.Service:
-		return sendMail(ctx, s.Config, req.Message)
-	case *ntfy.Service:
-		skip := s.Config.DisableTLSVerification
-		guard.useTLS(&tls.Config{InsecureSkipVerify: skip}) //nolint:gosec // only if the URL asks for it
-		s.SetHTTPClient(http.DefaultClient)
-	case interface{ GetHTTPClient() *http.Client }: // Gotify, Mattermost
-		if own, ok := s.GetHTTPClient().Transport.(*http.Transport); ok {
-			guard.useTLS(own.TLSClientConfig)
+		return sendMail(ctx, s, req.Message)
+	case types.HTTPClientSetter:
+		s.SetHTTPClient(http.DefaultClient) // its own client would follow some redirects
+		skip, _ := format.GetConfigQueryResolver(format.GetServiceConfig(service)).Get("skiptlsverify")
+		if skip == format.PrintBool(true) {
+			guard.useTLS(&tls.Config{InsecureSkipVerify: true}) //nolint:gosec // the URL asks for it
 		}
-		s.GetHTTPClient().Transport = guard
-	case interface{ SetHTTPClient(*http.Client) }:
-		s.SetHTTPClient(http.DefaultClient)
 	}
-	return service.Send(req.Message, &types.Params{})
+	return service.(types.ContextSender).SendContext(ctx, req.Message, &types.Params{})
 }
 
 // maxResponse limits the body of a response.

@@ -6,14 +6,20 @@ import (
 	"encoding/pem"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/textproto"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/format"
+	"github.com/nicholas-fedor/shoutrrr/pkg/router"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
 
 // trustedServer starts a server for example.com and loopback, whose certificate child processes trust.
@@ -82,7 +88,9 @@ func TestStrictMailServer(t *testing.T) {
 		{"LOGIN", secret, "to=a@x&encryption=ImplicitTLS", "[TO:<a@x>] <nil>"},
 		{"LOGIN", "wrong", "to=a@x", "[] authentication failed"},
 		{"PLAIN", secret, "to=gone@x,a@x,b@x", "[TO:<a@x> TO:<b@x>] delivered, except to recipient 1 of 3"},
+		{"LOGIN", secret, "to=a@x,gone@x,b@x", "[TO:<a@x> TO:<b@x>] delivered, except to recipient 2 of 3"},
 		{"PLAIN", secret, "to=gone@x", "[] rejected by the service"},
+		{"PLAIN", "wrong", "to=a@x,b@x", "[] authentication failed"},
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -93,10 +101,11 @@ func TestStrictMailServer(t *testing.T) {
 		}
 		delivered := make(chan []string, 1)
 		go func() {
-			defer close(delivered)
-			if conn, err := l.Accept(); err == nil {
-				delivered <- strictMailSession(conn, secure, c.mechanism)
+			var all []string
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				all = append(all, strictMailSession(conn, secure, c.mechanism)...)
 			}
+			delivered <- all
 		}()
 		err = Send(t.Context(), targetOf(t, fmt.Sprintf("smtp://u:%s@%s/?from=e@x&%s", c.password, l.Addr(), c.query)), "text")
 		l.Close()
@@ -129,12 +138,12 @@ func TestChatServices(t *testing.T) {
 	got := make(chan string, 1)
 	s := trustedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		got <- r.RequestURI + " " + strings.Join(strings.Fields(string(body)), "")
+		got <- r.Header.Get("X-Gotify-Key") + r.RequestURI + " " + strings.Join(strings.Fields(string(body)), "")
 		io.WriteString(w, "{}")
 	})
 	const workflow = "/workflows/1/triggers/manual/paths/invoke?sp=%2Ftriggers&sig=a-b"
 	for url, want := range map[string]string{
-		"gotify://HOST/Aaa.bbb.ccc.ddd": `/message?token=Aaa.bbb.ccc.ddd {"message":"a*b"`,
+		"gotify://HOST/Aaa.bbb.ccc.ddd": `Aaa.bbb.ccc.ddd/message {"message":"a*b"`,
 		"mattermost://HOST/token":       `/hooks/token {"text":"a*b"`,
 		"teams+https://HOST" + workflow: workflow + ` {"type":"message","attachments":[{"contentType":"application/vnd.microsoft.card.adaptive","content":{"type":"AdaptiveCard","version":"1.2","body":[{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"a*b"}]}]}}]}`,
 	} {
@@ -143,6 +152,43 @@ func TestChatServices(t *testing.T) {
 		}
 		if request := <-got; !strings.HasPrefix(request, want) {
 			t.Errorf("%s: got %s", url, request)
+		}
+	}
+}
+
+// TestEveryServiceIsGuarded fails if a release of shoutrrr brings a service whose requests escape the guard.
+func TestEveryServiceIsGuarded(t *testing.T) {
+	var services router.ServiceRouter
+	for _, scheme := range services.ListServices() {
+		service, err := services.NewService(scheme)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, ok := service.(types.ContextSender); !ok && scheme != "logger" {
+			t.Errorf("%s takes no context", scheme)
+		}
+		_, isGuarded := service.(types.HTTPClientSetter)
+		if usesHTTP := !slices.Contains([]string{"logger", "mqtt", "mqtts", "xmpp", "xmpps"}, scheme); isGuarded != usesHTTP {
+			t.Errorf("%s takes an HTTP client: %t", scheme, isGuarded)
+		} else if isGuarded {
+			format.GetServiceConfig(service) // panics for a service without one
+		}
+	}
+}
+
+func TestSkipTLSVerify(t *testing.T) {
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	s.Config.ErrorLog = log.New(io.Discard, "", 0)
+	s.StartTLS()
+	defer s.Close()
+	for url, want := range map[string]string{
+		"ntfy://%s/a":                                        "server certificate not trusted",
+		"ntfy://%s/a?disabletlsverification=yes":             "<nil>",
+		"gotify://%s/Aaa.bbb.ccc.ddd?insecureskipverify=yes": "<nil>",
+		"mattermost://%s/token?skiptlsverify=yes":            "<nil>",
+	} {
+		if got := fmt.Sprint(Send(t.Context(), targetOf(t, fmt.Sprintf(url, s.Listener.Addr())), "text")); got != want {
+			t.Errorf("%s: got %s, want %s", url, got, want)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func checkURL(raw string) (service string, err error) {
 		return "", fmt.Errorf("a plain webhook needs a prefix: generic+%s://", service)
 	case !slices.Contains(known, service):
 		return "", fmt.Errorf("unknown service: want one of %s", strings.Join(known, ", "))
-	case teamsWorkflow(raw) != "", service == "matrix": // the parser of Matrix logs in
+	case teamsWorkflow(raw) != "":
 		return service, nil
 	}
 	invalid := fmt.Errorf("not a valid URL for %s", service)

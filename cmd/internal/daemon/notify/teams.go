@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// teamsWorkflow returns the address in the URL of a Teams workflow; "" for any other URL. shoutrrr knows only
-// the connectors that workflows replace.
+// teamsWorkflow returns the address in the URL of a Teams workflow; "" for any other URL. shoutrrr spells that
+// URL differently, and sends text as Markdown.
 func teamsWorkflow(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil || u.Scheme != "teams+https" && u.Scheme != "teams" || u.Host == "" ||
