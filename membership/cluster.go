@@ -82,8 +82,7 @@ func Read(v *probe.View) (*Cluster, error) {
 // Allow simulates one step on the cluster as it is now, and returns its refusal.
 func (c *Cluster) Allow(s quorum.Step) error {
 	_, err := quorum.Simulate(c.model, []quorum.Step{s})
-	var r *quorum.Refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*quorum.Refusal](err); ok {
 		return fail.Refused(fmt.Errorf("not now: %s", r.Rule), Origin{View: &probe.View{}}.instead(c, r.Safe))
 	}
 	return err

@@ -170,8 +170,7 @@ func (d *draft) step(s plan.Step, effect ...quorum.Step) {
 func (d *draft) finish() (p plan.Plan, err error) {
 	model := d.cluster.model
 	after, err := quorum.Simulate(model, d.sim)
-	var r *quorum.Refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*quorum.Refusal](err); ok {
 		rule := r.Rule
 		switch {
 		case r.Index >= 0:

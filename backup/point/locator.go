@@ -236,8 +236,7 @@ func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revis
 	if err == nil {
 		return l.located(plan), nil
 	}
-	var u *changelog.UnreachableError
-	if !errors.As(err, &u) {
+	if _, ok := errors.AsType[*changelog.UnreachableError](err); !ok {
 		return nil, err
 	}
 	advice := fail.AdviceOf(err)
@@ -410,8 +409,7 @@ func (l *locator) refuseGap(ctx context.Context, found object.Timeline, rev obje
 	}
 	advice := fmt.Sprintf("--timeline %s --to-revision %d selects the other history", found, rev)
 	var nearest []string
-	var u *changelog.UnreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*changelog.UnreachableError](err); ok {
 		for _, r := range []object.Revision{u.Below, u.Above} {
 			if r > 0 {
 				nearest = append(nearest, fmt.Sprintf("--timeline %s --to-revision %d", rival, r))

@@ -94,8 +94,7 @@ func (t *tail) findUnreadable(ctx context.Context, segs []object.Segment) (map[s
 		return bad, err
 	}
 	for _, problem := range bad {
-		var locked *age.NoIdentityMatchError
-		if errors.As(problem, &locked) {
+		if _, ok := errors.AsType[*age.NoIdentityMatchError](problem); ok {
 			return nil, nil
 		}
 	}

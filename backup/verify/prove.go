@@ -159,8 +159,7 @@ func (l *logCheck) reportRebuild(ctx context.Context, base changelog.Snapshot, e
 	if !about {
 		return err
 	}
-	var at *rebuild.SegmentError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*rebuild.SegmentError](err); ok {
 		if s, err := object.ParseSegmentKey(at.Segment); err == nil && !l.isBad(s) {
 			l.report(ChangesFinding{
 				Key: s.Key, First: max(s.First, at.Revision), Last: s.Last,

@@ -110,8 +110,7 @@ func (a EndpointAccess) sendGreeting(ctx context.Context, e Endpoint, protocol, 
 		secure := tls.Client(raw, conf)
 		err := secure.HandshakeContext(ctx)
 		shown = secure.ConnectionState().PeerCertificates
-		var untrusted *tls.CertificateVerificationError
-		if errors.As(err, &untrusted) {
+		if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			shown = untrusted.UnverifiedCertificates
 		}
 		if err != nil {

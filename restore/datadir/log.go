@@ -26,8 +26,8 @@ func commitIndex(c *Cluster) uint64 { return uint64(len(c.Members)) }
 // raft snapshot, as etcdutl does (v3.7.3, snapshot/v3_snapshot.go, saveWALAndSnap).
 func writeLog(c *Cluster, walDir, snapDir string) (err error) {
 	metadata, err := proto.Marshal(&etcdserverpb.Metadata{
-		NodeID:    proto.Uint64(uint64(c.Self)),
-		ClusterID: proto.Uint64(c.ID),
+		NodeID:    new(uint64(c.Self)),
+		ClusterID: new(c.ID),
 	})
 	if err != nil {
 		return err
@@ -44,8 +44,8 @@ func writeLog(c *Cluster, walDir, snapDir string) (err error) {
 		return fmt.Errorf("create %s: %w", walDir, err)
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	commit, term := proto.Uint64(commitIndex(c)), proto.Uint64(firstTerm)
-	if err := w.Save(&raftpb.HardState{Term: term, Vote: proto.Uint64(voters[0]), Commit: commit},
+	commit, term := new(commitIndex(c)), new(uint64(firstTerm))
+	if err := w.Save(&raftpb.HardState{Term: term, Vote: new(voters[0]), Commit: commit},
 		entries); err != nil {
 		return err
 	}
@@ -68,14 +68,14 @@ func configuration(c *Cluster) (entries []*raftpb.Entry, voters []uint64, err er
 			return nil, nil, err
 		}
 		change, err := proto.Marshal(&raftpb.ConfChange{
-			Type: raftpb.ConfChangeAddNode.Enum(), NodeId: proto.Uint64(uint64(id)), Context: member,
+			Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(id)), Context: member,
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		entries = append(entries, &raftpb.Entry{
-			Type: raftpb.EntryConfChange.Enum(), Term: proto.Uint64(firstTerm),
-			Index: proto.Uint64(uint64(i + 1)), Data: change,
+			Type: raftpb.EntryConfChange.Enum(), Term: new(uint64(firstTerm)),
+			Index: new(uint64(i + 1)), Data: change,
 		})
 		voters = append(voters, uint64(id))
 	}

@@ -33,9 +33,11 @@ import (
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
 	storagev1 "k8s.io/api/storage/v1"
 	storagemigrationv1beta1 "k8s.io/api/storagemigration/v1beta1"
+	apiextensionsv1 "k8s.io/apiextensions-api/pkg/apis/apiextensions/v1"
+	apiextensionsv1beta1 "k8s.io/apiextensions-api/pkg/apis/apiextensions/v1beta1"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
-	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
-	apiextensionsv1beta1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1beta1"
+	crdserverv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	crdserverv1beta1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1beta1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
@@ -226,8 +228,8 @@ var scheme = sync.OnceValue(func() *runtime.Scheme {
 		storagev1.AddToScheme,
 		storagemigrationv1beta1.AddToScheme,
 		apiextensions.AddToScheme,
-		apiextensionsv1.AddToScheme,
-		apiextensionsv1beta1.AddToScheme,
+		crdserverv1.AddToScheme, // with the defaults and conversions
+		crdserverv1beta1.AddToScheme,
 	)
 	utilruntime.Must(all.AddToScheme(s))
 	return s

@@ -46,8 +46,8 @@ func commitLast(copied files) (err error) {
 		return fmt.Errorf("read the raft snapshot: %w", err)
 	}
 	if newest != nil {
-		start.Index = proto.Uint64(newest.GetMetadata().GetIndex())
-		start.Term = proto.Uint64(newest.GetMetadata().GetTerm())
+		start.Index = new(newest.GetMetadata().GetIndex())
+		start.Term = new(newest.GetMetadata().GetTerm())
 	}
 	w, state, entries, err := openWAL(lg, walDir, start)
 	if err != nil {
@@ -59,8 +59,8 @@ func commitLast(copied files) (err error) {
 	}
 	last := entries[len(entries)-1]
 	return errors.Join(w.Save(&raftpb.HardState{
-		Term: proto.Uint64(max(state.GetTerm(), last.GetTerm())), Vote: proto.Uint64(state.GetVote()),
-		Commit: proto.Uint64(last.GetIndex()),
+		Term: new(max(state.GetTerm(), last.GetTerm())), Vote: new(state.GetVote()),
+		Commit: new(last.GetIndex()),
 	}, nil), w.Sync())
 }
 
@@ -87,7 +87,7 @@ func openWAL(lg *zap.Logger, dir string, start *walpb.Snapshot) (w *wal.WAL, sta
 // it. Leaving newer snapshots out would not do: etcd purges the old ones, and 3.7 reads them from the log.
 func (d *Directory) rewriteLog(ctx context.Context, to files) (err error) {
 	metadata, err := proto.Marshal(&etcdserverpb.Metadata{
-		NodeID: proto.Uint64(uint64(d.Member)), ClusterID: proto.Uint64(uint64(d.Cluster)),
+		NodeID: new(uint64(d.Member)), ClusterID: new(uint64(d.Cluster)),
 	})
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (d *Directory) rewriteLog(ctx context.Context, to files) (err error) {
 	if err != nil && (d.LogDamage == "" || written < d.Last.Index) {
 		return err
 	}
-	return w.Save(&raftpb.HardState{Term: proto.Uint64(d.Last.Term), Commit: proto.Uint64(written)}, nil)
+	return w.Save(&raftpb.HardState{Term: new(d.Last.Term), Commit: new(written)}, nil)
 }
 
 func (d *Directory) writeSnapshot(w *wal.WAL, dir string) error {

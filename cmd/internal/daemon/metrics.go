@@ -246,8 +246,7 @@ func reason(err error) string {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "timeout"
 	}
-	var etcd etcdError
-	if errors.As(err, &etcd) {
+	if _, ok := errors.AsType[etcdError](err); ok {
 		return "etcd"
 	}
 	return "other"

@@ -100,8 +100,7 @@ func (t Tree) Head(name string, n int64) ([]byte, error) {
 
 // withoutPath removes the path from an error, since callers add it.
 func withoutPath(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
 	}
 	return err

@@ -108,8 +108,7 @@ func FollowLinks(dir string) (string, error) {
 // or directories elsewhere.
 func Resolve(path string) (string, error) {
 	real, err := rootdir.Resolve(path)
-	var link *rootdir.LinkError
-	if errors.As(err, &link) {
+	if link, ok := errors.AsType[*rootdir.LinkError](err); ok {
 		return "", fail.Refused(fmt.Errorf("root does not follow a link that another user can change: %w",
 			err),
 			hint.F("{ls -l %s}; if the target is right, make root its owner: {chown -h root %[1]s}",

@@ -241,8 +241,7 @@ func usesVariable(w *syntax.Word, variable string) (found bool) {
 }
 
 func describeError(err error) string {
-	var unset expand.UnsetParameterError
-	if errors.As(err, &unset) {
+	if _, ok := errors.AsType[expand.UnsetParameterError](err); ok {
 		return "a variable that must be set"
 	}
 	return "an expansion"
