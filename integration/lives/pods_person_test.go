@@ -187,7 +187,7 @@ func (s *statefulSet) earlierTime(int) {
 	time.Sleep(3 * time.Second)
 	_, err := p.cli.Delete(s.t.Context(), "/written/", clientv3.WithPrefix())
 	check(s.t, err)
-	s.awaitStored(p)
+	s.awaitDated(p, before)
 	s.unschedule(away...)
 	command := []string{"recover", "--yes", "--to-time", before.Format(time.RFC3339Nano), "--gone", "etcd-1,etcd-2"}
 	s.steward(p, command...)
@@ -200,6 +200,18 @@ func (s *statefulSet) earlierTime(int) {
 	for _, old := range away {
 		s.obey(old, "to join that cluster")
 	}
+}
+
+// awaitDated waits until the store has the last write, and shows what was the newest revision at a time
+// before it. A snapshot can bring that write before the segment does, which alone has the time marks.
+func (s *statefulSet) awaitDated(p *pod, at time.Time) {
+	s.awaitStored(p)
+	lab.Eventually(s.t, time.Minute, "the store has the time marks", func() error {
+		if out, err := s.try(p, s.rehearsal("--dry-run", "--to-time", at.Format(time.RFC3339Nano))...); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // pastPassword goes back to before a change of the password, so the restored cluster refuses steward's login
@@ -215,7 +227,7 @@ func (s *statefulSet) pastPassword(i int) {
 	time.Sleep(3 * time.Second)
 	_, err := p.cli.Put(s.t.Context(), "/later", "x")
 	check(s.t, err)
-	s.awaitStored(p)
+	s.awaitDated(p, before)
 	check(s.t, syscall.Kill(s.daemon.PID(), syscall.SIGSTOP)) // it still has the earlier password
 	defer func() { check(s.t, syscall.Kill(s.daemon.PID(), syscall.SIGCONT)) }()
 	_, err = p.cli.UserChangePassword(s.t.Context(), "root", "second")
