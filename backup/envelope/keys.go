@@ -65,7 +65,9 @@ func parseRecipient(key string) (r age.Recipient, err error) {
 	case strings.HasPrefix(key, "age1pq1"):
 		r, err = age.ParseHybridRecipient(key)
 	case strings.HasPrefix(key, "age1tag1"), strings.HasPrefix(key, "age1tagpq1"):
-		r, err = tag.ParseRecipient(key)
+		var tagged taggedRecipient
+		tagged.Recipient, err = tag.ParseRecipient(key)
+		r = tagged
 	case strings.HasPrefix(key, "age1") && strings.Count(key, "1") > 1: // Bech32 data have no 1
 		r, err = plugin.NewRecipient(key, pluginUI())
 	case strings.HasPrefix(key, "age1"):

@@ -2,6 +2,7 @@ package envelope
 
 import (
 	"bytes"
+	"crypto/hpke"
 	"errors"
 	"os"
 	"path/filepath"
@@ -195,9 +196,16 @@ func TestPlugins(t *testing.T) {
 	// This is the fixed key of age's own test plugin.
 	const tagged = "age1tag1qwe0kafsjrar4txm6heqnhpfuggzr0gvznz7fvygxrlq90u5mq2pysxtw6h"
 	onToken := plugin.EncodeRecipient("token", []byte(native.Recipient().String()))
-	for _, c := range []struct{ name, program, recipient, key string }{
-		{"token", self, onToken, native.String()},
-		{"tagtest", lab.Tool(t, "age-plugin-tagtest"), tagged, ""},
+	secret, err := hpke.MLKEM768P256().DeriveKeyPair([]byte("age-plugin-tagtest")) // and this its hybrid one
+	if err != nil {
+		t.Fatal(err)
+	}
+	taggedHybrid := plugin.EncodeRecipient("tagpq", secret.PublicKey().Bytes())
+	// A plugin from before age 1.4 knows only these stanzas.
+	for _, c := range []struct{ name, program, recipient, key, stanza string }{
+		{"token", self, onToken, native.String(), ""},
+		{"tagtest", lab.Tool(t, "age-plugin-tagtest"), tagged, "", "p256tag "},
+		{"tagtest", lab.Tool(t, "age-plugin-tagtest"), taggedHybrid, "", "mlkem768p256tag "},
 	} {
 		dir := t.TempDir()
 		t.Setenv("PATH", dir)
@@ -209,6 +217,9 @@ func TestPlugins(t *testing.T) {
 			t.Fatal(err)
 		}
 		stored, s := sealWith(t, content, Options{Recipients: to}, smallBlock)
+		if !bytes.Contains(stored, []byte("\n-> "+c.stanza)) {
+			t.Errorf("got %.60q, want the stanza %q", stored, c.stanza)
+		}
 		decode := func(key string) error {
 			ids, err := ParseIdentities(plugin.EncodeIdentity(c.name, []byte(key)))
 			if err != nil {
