@@ -133,6 +133,8 @@ linters:
     rules:
       - {path: _test\.go, linters: [gosec, errcheck, noctx, unparam, revive, bodyclose]}
       - {path: integration/, linters: [gosec, noctx]}
+      # The users' keys are of these kinds, and age cannot mix them with post-quantum ones.
+      - {linters: [staticcheck], text: 'SA1019: filippo.io/age.*not post-quantum'}
 issues: {max-issues-per-linter: 0, max-same-issues: 0} # all at once
 formatters:
   enable: [gofumpt]

@@ -154,8 +154,8 @@ func (r *rig) testSnapshots(t *testing.T) {
 func (r *rig) testDirectories(t *testing.T) {
 	want := must(os.ReadFile(r.make(t, "cp $D/member/wal/*.wal f")))
 	for script, entry := range map[string]string{
-		"cp -r $D f; cp $S f/old.db":                  "",
-		"mkdir -p f/var/lib; cp -r $D f/var/lib/etcd": "",
+		"cp -r $D f; cp $S f/old.db":                                            "",
+		"mkdir -p f/var/lib; cp -r $D f/var/lib/etcd":                           "",
 		"tar czf f $D":                                                          "",
 		"tar cSf f -C $D/member wal snap":                                       "",
 		"tar --format=posix -cSf f -C $D .":                                     "",

@@ -150,7 +150,10 @@ clusters:
 	h.Began = h.Began.Add(time.Since(h.TimeOf(last))) // or the recorder would seem to lag
 	h.Mark(last)
 	s.measureCommands(b)
-	for info := range r.Store().List(b.Context(), "successors/", "") { // the restored cluster never runs
+	for info, err := range r.Store().List(b.Context(), "successors/", "") { // the restored cluster never runs
+		if err != nil {
+			b.Fatalf("list the successors: %v", err)
+		}
 		_ = r.Store().Delete(b.Context(), info.Key)
 	}
 	return s

@@ -107,11 +107,11 @@ func TestChartRefuses(t *testing.T) {
 		inAzure + ",config.azure.identity=workload": "needs azure.client_id",
 		inAzure + ",config.azure.key_file=/a2V5+Q":  "key_file",
 
-		"enabled=false":                       "parent chart's condition",
-		"fullnameOverride=Etcd":               "fullnameOverride",
-		"podSecurityContext.enabled=true":     "enabled",
-		withMembers + ",podLabels.app=shop":   "would replace",
-		withMembers + ",fullnameOverride=1st": "names a Service",
+		"enabled=false":                                                      "parent chart's condition",
+		"fullnameOverride=Etcd":                                              "fullnameOverride",
+		"podSecurityContext.enabled=true":                                    "enabled",
+		withMembers + ",podLabels.app=shop":                                  "would replace",
+		withMembers + ",fullnameOverride=1st":                                "names a Service",
 		"seLinuxOptions.level=s0,podSecurityContext.seLinuxOptions.level=s1": "only one of",
 
 		"etcd.auth=true":      "needs mode StatefulSet",

@@ -62,14 +62,15 @@ type fixedSources struct {
 	repo *repo.Repo
 }
 
-func (s fixedSources) PinsHosts() bool                                         { return false }
-func (s fixedSources) ClusterOf(*host.Workload) string                         { return "" }
-func (s fixedSources) RefuseRecipients() error                                 { return nil }
-func (s fixedSources) EncryptAsBefore([]string) []string                       { return nil }
-func (s fixedSources) KeepURLs(*repo.Repo, map[string][]byte) error            { return nil }
-func (s fixedSources) EtcdName() string                                        { return "etcd" }
-func (s fixedSources) ClusterName() string                                     { return "" }
-func (s fixedSources) Repository(context.Context) (*repo.Repo, error)          { return s.repo, nil }
+func (s fixedSources) PinsHosts() bool                                { return false }
+func (s fixedSources) ClusterOf(*host.Workload) string                { return "" }
+func (s fixedSources) RefuseRecipients() error                        { return nil }
+func (s fixedSources) EncryptAsBefore([]string) []string              { return nil }
+func (s fixedSources) KeepURLs(*repo.Repo, map[string][]byte) error   { return nil }
+func (s fixedSources) EtcdName() string                               { return "etcd" }
+func (s fixedSources) ClusterName() string                            { return "" }
+func (s fixedSources) Repository(context.Context) (*repo.Repo, error) { return s.repo, nil }
+
 func (s fixedSources) Access() (probe.Access, error)                           { return probe.Access{}, nil }
 func (s fixedSources) IdentitiesOrAsk(context.Context) ([]age.Identity, error) { return nil, nil }
 func (s fixedSources) KeepIdentities([]age.Identity)                           {}

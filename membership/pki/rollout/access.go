@@ -33,7 +33,7 @@ func (p *Part) access() probe.Access {
 			conf.RootCAs.AddCert(cert)
 		}
 	}
-	conf.InsecureSkipVerify = p.basis.Unverified && !p.secure.Load()
+	conf.InsecureSkipVerify = p.basis.Unverified && !p.secure.Load() //nolint:gosec // only if the plan says so
 	conf.GetClientCertificate = p.ownCertificate
 	a.TLS = conf
 	return a

@@ -69,7 +69,7 @@ func (s *Site) Survey(ctx context.Context, unverified bool, o probe.Options) (*p
 	a := s.Access
 	if unverified {
 		a.TLS = cmp.Or(a.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
-		a.TLS.InsecureSkipVerify = true
+		a.TLS.InsecureSkipVerify = true //nolint:gosec // the caller asks for it
 	}
 	v, err := probe.Settled(ctx, a, o)
 	if err != nil {
