@@ -147,6 +147,8 @@ func (s schema) leafKind(t types.Type) string {
 	switch {
 	case slices.Contains(s.parents, t):
 		return "recursive"
+	case t.String() == "encoding/json/jsontext.Value": // the lists have the name of its alias
+		return "encoding/json.RawMessage"
 	case methods.Lookup(nil, "MarshalJSON") != nil, t.String() == "time.Duration":
 		return t.String()
 	case methods.Lookup(nil, "MarshalText") != nil:

@@ -44,7 +44,8 @@ func sendMail(ctx context.Context, s *smtp.Service, message string) (err error) 
 
 // firstFailure leaves out what else has gone wrong in a session after a refused recipient.
 func firstFailure(err error) error {
-	if all, ok := errors.Unwrap(err).(interface{ Unwrap() []error }); ok && failedAt(err, smtp.FailSendRecipient) {
+	all, isJoined := errors.Unwrap(err).(interface{ Unwrap() []error })
+	if isJoined && failedAt(err, smtp.FailSendRecipient) {
 		return all.Unwrap()[0]
 	}
 	return err
