@@ -50,8 +50,8 @@ func ParseRecipients(keys []string) ([]age.Recipient, error) {
 	}
 	if hybrids > 0 && hybrids < len(out) {
 		return nil, fail.New(fail.Usage,
-			errors.New("recipients of both kinds: a quantum computer could decrypt with the age1... keys"),
-			hint.F("use keys of one kind; `{age-keygen -pq}` makes hybrid ones"))
+			errors.New("post-quantum recipients (age1pq1...) cannot be mixed with classic ones: use one kind"),
+			hint.F("`{age-keygen -pq}` makes a post-quantum key, and `{age-keygen -pq=false}` a classic one"))
 	}
 	return out, nil
 }
@@ -78,7 +78,12 @@ func parseRecipient(key string) (r age.Recipient, err error) {
 		return nil, errors.New("not an age public key")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%q is not an age public key: %w", key, err)
+		shown := key
+		if len(key) > 100 { // a post-quantum key would push the reason off the screen
+			shown = key[:40] + "..."
+		}
+		reason := strings.ReplaceAll(err.Error(), key, shown)
+		return nil, fmt.Errorf("%q is not an age public key: %s", shown, reason)
 	}
 	return r, nil
 }

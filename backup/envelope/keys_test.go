@@ -33,6 +33,7 @@ func TestParseRecipients(t *testing.T) {
 			[]string{x.Recipient().String()[:20] + "z" + x.Recipient().String()[21:] + "q"},
 			"not an age public key",
 		},
+		"cut off":      {[]string{pq.Recipient().String()[:1023]}, `..." is not an age public key: `},
 		"empty":        {[]string{""}, "not an age public key"},
 		"SSH":          {[]string{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIL"}, "SSH keys are not supported"},
 		"a secret key": {[]string{x.String()}, "secret key"},
