@@ -4,12 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"strconv"
 	"strings"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
+
+// joinRecipients rewrites an smtp:// URL that repeats to=, of which shoutrrr would read only the first.
+func joinRecipients(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil || u.Scheme != smtp.Scheme {
+		return raw
+	}
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil || len(query["to"]) < 2 {
+		return raw
+	}
+	query.Set("to", strings.Join(query["to"], ","))
+	u.RawQuery = query.Encode()
+	return u.String()
+}
 
 // sendMail delivers a message to each recipient of an smtp:// URL in turn, since shoutrrr's error for several
 // does not say which of them have got it.

@@ -182,13 +182,15 @@ func TestPingRetries(t *testing.T) {
 
 func TestParse(t *testing.T) {
 	for url, want := range map[string]string{
-		secret:                           "line 3: not a URL",
-		"ntfy://%zz" + secret:            "line 3: not a URL",
-		secret + "://host":               "line 3: unknown service",
-		"logger://" + secret:             "line 3: unknown service",
-		"https://host/" + secret:         "line 3: a plain webhook needs a prefix",
-		"slack://" + secret:              "line 3: not a valid URL for slack",
-		"ntfy://host/a?" + secret + "=1": "line 3: not a valid URL for ntfy",
+		secret:                            "line 3: not a URL",
+		"ntfy://%zz" + secret:             "line 3: not a URL: percent-encode",
+		"smtp://h/?from=e@x&to=" + secret: "line 3: not a valid URL for smtp: from and to need",
+		"smtp://h/?to=a@" + secret:        "line 3: not a valid URL for smtp: from and to need",
+		secret + "://host":                "line 3: unknown service",
+		"logger://" + secret:              "line 3: unknown service",
+		"https://host/" + secret:          "line 3: a plain webhook needs a prefix",
+		"slack://" + secret:               "line 3: not a valid URL for slack",
+		"ntfy://host/a?" + secret + "=1":  "line 3: not a valid URL for ntfy",
 	} {
 		all, err := ParseTargets("# on call\n\n" + url + "\r\nntfy://host/" + secret + "\n")
 		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), secret) {

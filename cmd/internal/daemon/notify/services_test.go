@@ -89,6 +89,7 @@ func TestStrictMailServer(t *testing.T) {
 		{"LOGIN", "wrong", "to=a@x", "[] authentication failed"},
 		{"PLAIN", secret, "to=gone@x,a@x,b@x", "[TO:<a@x> TO:<b@x>] delivered, except to recipient 1 of 3"},
 		{"LOGIN", secret, "to=a@x,gone@x,b@x", "[TO:<a@x> TO:<b@x>] delivered, except to recipient 2 of 3"},
+		{"PLAIN", secret, "to=a+b@x&to=c@x", "[TO:<a+b@x> TO:<c@x>] <nil>"},
 		{"PLAIN", secret, "to=gone@x", "[] rejected by the service"},
 		{"PLAIN", "wrong", "to=a@x,b@x", "[] authentication failed"},
 	} {

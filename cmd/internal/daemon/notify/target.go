@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
 )
 
 // maxTargets limits the processes that send at once.
@@ -34,6 +35,7 @@ func ParseTargets(text string) ([]Target, error) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
+		line = joinRecipients(line)
 		service, err := checkURL(line)
 		if err == nil && len(targets) == maxTargets {
 			err = fmt.Errorf("more than %d URLs", maxTargets)
@@ -53,7 +55,10 @@ func ParseTargets(text string) ([]Target, error) {
 // checkURL returns the name of a URL's service. The errors of the parsers quote the URL, so they are dropped.
 func checkURL(raw string) (service string, err error) {
 	u, err := url.Parse(raw)
-	if err != nil || u.Scheme == "" {
+	if err != nil {
+		return "", errors.New("not a URL: percent-encode any #, /, ?, % or space in a password")
+	}
+	if u.Scheme == "" {
 		return "", errors.New("not a URL")
 	}
 	var services router.ServiceRouter
@@ -73,7 +78,12 @@ func checkURL(raw string) (service string, err error) {
 			err = invalid
 		}
 	}()
-	if _, err := services.Locate(raw); err != nil {
+	_, err = services.Locate(raw)
+	ofAddress := []error{smtp.ErrInvalidAddress, smtp.ErrFromAddressMissing, smtp.ErrToAddressMissing}
+	if slices.ContainsFunc(ofAddress, func(e error) bool { return errors.Is(err, e) }) {
+		return "", fmt.Errorf("%w: from and to need addresses with a domain, separated by commas", invalid)
+	}
+	if err != nil {
 		return "", invalid
 	}
 	return service, nil
