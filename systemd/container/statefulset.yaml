@@ -138,7 +138,7 @@ spec:
             - {name: password, mountPath: /password}
       containers:
         - name: etcd
-          image: gcr.io/etcd-development/etcd:v3.6.18
+          image: gcr.io/etcd-development/etcd:v3.6.16
           # Remove --new after the first start.
           command: [/steward/steward, member, start, --new, --restore, --, etcd]
           env:

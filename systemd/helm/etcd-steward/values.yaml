@@ -62,7 +62,7 @@ etcd:
 
   # The rest is only for mode StatefulSet, which ignores onMasters and hostFiles.
   # etcd 3.5.11 or later, with `etcd` in its PATH.
-  image: gcr.io/etcd-development/etcd:v3.6.18
+  image: gcr.io/etcd-development/etcd:v3.6.16
   replicas: 3
   # Begin an empty cluster if all members and the store are empty. Set it only for the first installation.
   new: false
