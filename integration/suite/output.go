@@ -11,6 +11,9 @@ import (
 // one. Subtests are not counted.
 const frame = "\x16"
 
+// unmark removes the frames, and the two marks around the message of an error.
+var unmark = strings.NewReplacer(frame, "", "\x0f", "", "\x0e", "")
+
 var verdictLine = regexp.MustCompile(frame + `--- (PASS|FAIL|SKIP): ([^/\s]+) \((\S+s)\)`)
 
 // An outcome is how a test ended, in the testing package's word. An example without output has none.
@@ -31,7 +34,7 @@ type verdict struct {
 }
 
 func verdictsOf(j job, res result) (verdicts []verdict) {
-	output := strings.ReplaceAll(res.output, frame, "")
+	output := unmark.Replace(res.output)
 	explained := false
 	for _, m := range verdictLine.FindAllStringSubmatch(res.output, -1) {
 		test := m[2]

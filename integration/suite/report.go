@@ -55,7 +55,7 @@ func (r *report) record(j job, res result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name := j.pkg.ImportPath
-	output := strings.ReplaceAll(res.output, frame, "")
+	output := unmark.Replace(res.output)
 	r.verdicts = append(r.verdicts, verdictsOf(j, res)...)
 	r.finished += len(j.tests)
 	_, _ = fmt.Fprintf(r.log, "##### %s %s %v: %.1fs CPU, from %v to %v\n%s", j.tier.name, name, j.tests,
