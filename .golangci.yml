@@ -125,7 +125,7 @@ linters:
     exhaustive:
       # A default must not stand for "unread" or "unknown". Only the types of the packages fact and timeline are
       # checked; the linter can only exclude, so the pattern matches every path with another ending.
-      ignore-enum-types: '([^te]|[^c]t|[^a]ct|[^f]act|[^n]e|[^i]ne|[^l]ine|[^e]line|[^m]eline)\.\w+$'
+      ignore-types: '([^te]|[^c]t|[^a]ct|[^f]act|[^n]e|[^i]ne|[^l]ine|[^e]line|[^m]eline)\.\w+$'
     revive:
       rules: [{name: exported}, {name: package-comments}, {name: error-strings}, {name: receiver-naming}, {name: indent-error-flow}]
   exclusions:

@@ -28,26 +28,30 @@ var newerCommands = [][2]string{
 	// One segment is damaged on purpose, so its line and the exit code are left out.
 	{"copy", `rm -rf second; mkdir second; { steward backup copy --to second || true; } > copied
 		sed '/\.chg\./d' copied >&2; test "$(grep -cE '^7 copied|^copied 1 node kit' copied)" = 2`},
+	{"rekey", `rm -rf third; mkdir third
+		{ steward backup rekey --to third --recipient "$RECIPIENT" || true; } > rekeyed
+		sed '/\.chg\./d' rekeyed >&2; test "$(grep -cE '^(backups +7|node kits +1) ' rekeyed)" = 2`},
+	{"compact", `steward backup compact --recipient "$RECIPIENT" --dry-run >&2`},
 	{"verify", `STEWARD_IDENTITY= steward backup verify --all`},
 	{"prune", `steward backup prune --keep-last 1 --allow-large --yes >&2`},
 	{"create", `steward backup create --recipient "$RECIPIENT" >&2`},
 }
 
-// newerCodes are the exit codes besides a refusal's: that of a verification's report, and of the script "copy".
-var newerCodes = map[string]string{"verify": "3", "copy": "1"}
+// newerCodes are the exit codes besides a refusal's: that of a verification's report, and of two scripts.
+var newerCodes = map[string]string{"verify": "3", "copy": "1", "rekey": "1"}
 
 // ofHistory are the commands that need to know which history counts.
-const ofHistory = "newest verify prune"
+const ofHistory = "newest compact verify prune"
 
 // newerKinds has for each kind the pattern of a key, and the commands that a newer version stops. All others
 // must succeed. In a key, ID is the live cluster, NEW its timeline, LAST its backup, and OLD the timeline
 // before.
 var newerKinds = map[string]struct{ key, stops string }{
-	"repository": {"repository.json", "copy prune create"},
-	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory + " copy"},
-	"successor":  {"successors/ID.json", ofHistory},
-	"signers":    {"signers/00000002.json", "newest older kit verify prune"},
-	"kit":        {"kits/m1/*.json", "kit copy verify"},
+	"repository": {"repository.json", "copy rekey compact prune create"},
+	"snapshot":   {"NEW/snapshots/*/*.json", ofHistory + " copy rekey"},
+	"successor":  {"successors/ID.json", ofHistory + " rekey"},
+	"signers":    {"signers/00000002.json", "newest older kit rekey compact verify prune"},
+	"kit":        {"kits/m1/*.json", "kit copy rekey verify"},
 	"prune":      {"plans/prune-01MBJ26KS23PY0093CWWVGBKHD.json", "verify prune"},
 	"policy":     {"coordination/retention/policies/m1.json", "verify prune"},
 	"lease":      {"coordination/prune.lease.json", "prune"},

@@ -90,13 +90,16 @@ func TestSendMail(t *testing.T) {
 			}
 		}
 	}()
-	url := fmt.Sprintf("smtp://%s/?from=etcd@example.org&to=ops@example.org", l.Addr())
-	if err := Send(t.Context(), targetOf(t, url), lost+"\n\ndetails"); err != nil {
+	url := fmt.Sprintf("smtp://%s/?from=etcd@example.org&to=ops@example.org&usehtml=yes", l.Addr())
+	if err := Send(t.Context(), targetOf(t, url), lost+"\n\ndetails <b>"); err != nil {
 		t.Fatal(err)
 	}
 	text := string(<-got)
 	if !strings.Contains(text, "Subject: "+lost) || !strings.Contains(text, "details") {
 		t.Errorf("got %q", text)
+	}
+	if _, html, _ := strings.Cut(text, "text/html"); !strings.Contains(html, "details &lt;b&gt;</pre>") {
+		t.Errorf("the HTML part is %q", html)
 	}
 }
 
