@@ -195,7 +195,13 @@ func (b *besieged) bucketTaken() {
 	b.t.Helper()
 	all := b.trusted()
 	newest, older := all[0], all[1]
-	b.put(b.object(newest, ".db.zst.age"), b.get(b.object(older, ".db.zst.age")))
+	// Two backups of one revision can have the same size. Only a download would then show the damage, and the
+	// question about the revoked m3 comes before that.
+	swapped := b.get(b.object(older, ".db.zst.age"))
+	if len(swapped) == len(b.get(b.object(newest, ".db.zst.age"))) {
+		swapped = append(swapped, 0)
+	}
+	b.put(b.object(newest, ".db.zst.age"), swapped)
 	b.put(b.object(older, ".json"), b.get(b.object(newest, ".json")))
 	const list = "signers/00000001.json"
 	if code, answer := b.s3.Do(http.MethodDelete, b.s3.Bucket+"/lab/main/"+list, nil, nil); code/100 != 2 {
