@@ -63,6 +63,19 @@ func TestSend(t *testing.T) {
 }
 
 func TestSendMail(t *testing.T) {
+	text := mailed(t, "", lost+"\n\ndetails")
+	if !strings.Contains(text, "Subject: "+lost) || !strings.Contains(text, "details") {
+		t.Errorf("got %q", text)
+	}
+	_, html, _ := strings.Cut(mailed(t, "&usehtml=yes", "details <b>"), "text/html")
+	if !strings.Contains(html, "details &lt;b&gt;</pre>") {
+		t.Errorf("the HTML part is %q", html)
+	}
+}
+
+// mailed returns a message as a server receives it, from a URL that ends with some options.
+func mailed(t *testing.T, options, message string) string {
+	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -90,17 +103,11 @@ func TestSendMail(t *testing.T) {
 			}
 		}
 	}()
-	url := fmt.Sprintf("smtp://%s/?from=etcd@example.org&to=ops@example.org&usehtml=yes", l.Addr())
-	if err := Send(t.Context(), targetOf(t, url), lost+"\n\ndetails <b>"); err != nil {
+	url := fmt.Sprintf("smtp://%s/?from=etcd@example.org&to=ops@example.org%s", l.Addr(), options)
+	if err := Send(t.Context(), targetOf(t, url), message); err != nil {
 		t.Fatal(err)
 	}
-	text := string(<-got)
-	if !strings.Contains(text, "Subject: "+lost) || !strings.Contains(text, "details") {
-		t.Errorf("got %q", text)
-	}
-	if _, html, _ := strings.Cut(text, "text/html"); !strings.Contains(html, "details &lt;b&gt;</pre>") {
-		t.Errorf("the HTML part is %q", html)
-	}
+	return string(<-got)
 }
 
 // TestBadServers checks that each failure has an explanation, and nothing of the URL or the response.
