@@ -11,8 +11,10 @@ import (
 // one. Subtests are not counted.
 const frame = "\x16"
 
-// unmark removes the frames, and the two marks around the message of an error.
-var unmark = strings.NewReplacer(frame, "", "\x0f", "", "\x0e", "")
+// It also puts these marks around the message of an error, which tells it from one that is only logged.
+const errorBegin, errorEnd = "\x0f", "\x0e"
+
+var unmark = strings.NewReplacer(frame, "", errorBegin, "", errorEnd, "")
 
 var verdictLine = regexp.MustCompile(frame + `--- (PASS|FAIL|SKIP): ([^/\s]+) \((\S+s)\)`)
 
@@ -27,14 +29,13 @@ const (
 
 type verdict struct {
 	*selection
-	tests     []string // one, or all of a process that has failed as a whole
-	outcome   outcome
-	took      time.Duration
-	lastWords string // of a test that has failed or was skipped
+	tests   []string // one, or all of a process that has failed as a whole
+	outcome outcome
+	took    time.Duration
+	reason  string // of a test that has failed or was skipped
 }
 
 func verdictsOf(j job, res result) (verdicts []verdict) {
-	output := unmark.Replace(res.output)
 	explained := false
 	for _, m := range verdictLine.FindAllStringSubmatch(res.output, -1) {
 		test := m[2]
@@ -42,10 +43,10 @@ func verdictsOf(j job, res result) (verdicts []verdict) {
 		v := verdict{selection: j.selection, tests: []string{test}, outcome: outcome(m[1]), took: took}
 		switch v.outcome {
 		case failed:
-			v.lastWords = lastWords(output, test)
+			v.reason = cause(res.output, test)
 			explained = true
 		case skipped:
-			v.lastWords = skipReason(output, test)
+			v.reason = skipReason(res.output, test)
 		}
 		verdicts = append(verdicts, v)
 	}
@@ -55,22 +56,43 @@ func verdictsOf(j job, res result) (verdicts []verdict) {
 	return verdicts
 }
 
-// messagesOf returns what a test and its subtests have said. Parallel tests take turns in the output.
-func messagesOf(output, test string) (messages []string) {
+// A message is what one call of t.Log, t.Error or the like has printed, or any other line of the output.
+type message struct {
+	speaker string // the test or subtest
+	place   string // file and line; empty for other lines
+	text    string
+	isError bool
+}
+
+var (
+	routineLine = regexp.MustCompile(`^\s*--- (PASS|SKIP)`)
+	messageLine = regexp.MustCompile(`^ +\w+\.go:\d+: `)
+)
+
+// messagesIn splits the output of a job, in which parallel tests take turns.
+func messagesIn(output string) (messages []message) {
 	speaker := ""
-	for line := range strings.Lines(output) {
-		switch {
+	for marked := range strings.Lines(output) {
+		line := unmark.Replace(marked)
+		switch place := messageLine.FindString(line); {
 		case strings.HasPrefix(line, "=== "):
 			words := strings.Fields(line)
 			speaker = words[len(words)-1]
-		case speaker != test && !strings.HasPrefix(speaker, test+"/"):
-		case messageLine.MatchString(line):
-			messages = append(messages, line)
-		case strings.HasPrefix(line, "        ") && len(messages) > 0:
-			messages[len(messages)-1] += line
+		case routineLine.MatchString(line):
+		case place == "" && strings.HasPrefix(line, "        ") && len(messages) > 0:
+			messages[len(messages)-1].text += line
+		default:
+			messages = append(messages, message{speaker, place, line, strings.HasPrefix(marked, errorBegin)})
 		}
 	}
 	return messages
+}
+
+// messagesOf returns what a test and its subtests have said.
+func messagesOf(output, test string) []message {
+	return slices.DeleteFunc(messagesIn(output), func(m message) bool {
+		return m.place == "" || m.speaker != test && !strings.HasPrefix(m.speaker, test+"/")
+	})
 }
 
 func skipReason(output, test string) string {
@@ -78,58 +100,48 @@ func skipReason(output, test string) string {
 	if len(messages) == 0 {
 		return ""
 	}
-	return strings.TrimSpace(messageLine.ReplaceAllString(messages[len(messages)-1], ""))
+	last := messages[len(messages)-1]
+	return strings.TrimSpace(strings.TrimPrefix(last.text, last.place))
 }
 
-var (
-	routineLine = regexp.MustCompile(`^\s*(=== |--- PASS|--- SKIP)`)
-	messageLine = regexp.MustCompile(`^ +\w+\.go:\d+: `)
-)
-
-// digest shortens the output of a failed job. A test with machines logs thousands of lines, and Go does not
-// mark the one that failed it. So this keeps the last message of each line of code, cut in the middle.
+// digest shortens the output of a failed job. A test with machines logs thousands of lines, so this keeps the
+// first error and the last message of each line of code, cut in the middle.
 func digest(output string) string {
-	const edge = 1000
-	var messages []string
-	for line := range strings.Lines(output) {
-		switch place := messageLine.FindString(line); {
-		case routineLine.MatchString(line):
-		case place != "":
-			messages = slices.DeleteFunc(messages, func(m string) bool { return strings.HasPrefix(m, place) })
-			messages = append(messages, line)
-		case strings.HasPrefix(line, "        ") && len(messages) > 0:
-			messages[len(messages)-1] += line
-		default:
-			messages = append(messages, line)
-			if strings.HasPrefix(line, "--- FAIL") && len(messages) > 1 {
-				messages[len(messages)-2] = "\n" + messages[len(messages)-2] // no later message replaces it
-			}
+	messages := messagesIn(output)
+	firstError, last := map[string]int{}, map[string]int{}
+	for i, m := range messages {
+		if _, found := firstError[m.place]; m.isError && !found {
+			firstError[m.place] = i
+		}
+		last[m.place] = i
+	}
+	var kept []message
+	for i, m := range messages {
+		if m.place == "" || i == last[m.place] || m.isError && i == firstError[m.place] {
+			kept = append(kept, m)
 		}
 	}
-	for i, m := range messages {
-		messages[i] = shorten(m, edge)
-	}
-	return strings.Join(messages, "")
+	return join(kept, 1000)
 }
 
-// lastWords returns the end of what the files of a test have said before it failed. It is repeated at the end
-// of the run, since a CI service may show only that. The lab's logs of servers follow a failure, and are
-// left out.
-func lastWords(output, test string) string {
-	const kept, edge = 2, 600
-	// The last messages of a test can be those of a parallel subtest that has passed.
-	failedSubtest := regexp.MustCompile(`--- FAIL: (` + regexp.QuoteMeta(test) + `/\S+)`).FindStringSubmatch(output)
-	if failedSubtest != nil {
-		test = failedSubtest[1]
+// cause returns a test's first error, and what the same subtest had said before it. A test can go on long
+// after an error. The cause is repeated at the end of the run, since a CI service may show only that.
+func cause(output, test string) string {
+	const kept = 2
+	messages := messagesOf(output, test)
+	if i := slices.IndexFunc(messages, func(m message) bool { return m.isError }); i >= 0 {
+		speaker := messages[i].speaker
+		messages = slices.DeleteFunc(messages[:i+1], func(m message) bool { return m.speaker != speaker })
 	}
-	messages := slices.DeleteFunc(messagesOf(output, test), func(m string) bool {
-		return !strings.Contains(messageLine.FindString(m), "_test.go:")
-	})
-	var words strings.Builder
-	for _, m := range messages[max(0, len(messages)-kept):] {
-		words.WriteString(shorten(m, edge))
+	return join(messages[max(0, len(messages)-kept):], 600)
+}
+
+func join(messages []message, edge int) string {
+	var text strings.Builder
+	for _, m := range messages {
+		text.WriteString(shorten(m.text, edge))
 	}
-	return words.String()
+	return text.String()
 }
 
 // shorten keeps that many bytes at each end of a message.

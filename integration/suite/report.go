@@ -55,17 +55,16 @@ func (r *report) record(j job, res result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name := j.pkg.ImportPath
-	output := unmark.Replace(res.output)
 	r.verdicts = append(r.verdicts, verdictsOf(j, res)...)
 	r.finished += len(j.tests)
 	_, _ = fmt.Fprintf(r.log, "##### %s %s %v: %.1fs CPU, from %v to %v\n%s", j.tier.name, name, j.tests,
 		res.cpu.Seconds(), res.started.Sub(r.start).Round(time.Second),
-		time.Since(r.start).Round(time.Second), output)
+		time.Since(r.start).Round(time.Second), unmark.Replace(res.output))
 	p := r.packages[j.selection]
 	p.pending, p.cpu = p.pending-1, p.cpu+res.cpu
 	if res.err != nil {
 		p.failed = true
-		_, _ = fmt.Fprintf(r.out, "%s%s: %v\n", digest(output), name, res.err)
+		_, _ = fmt.Fprintf(r.out, "%s%s: %v\n", digest(res.output), name, res.err)
 	}
 	if p.pending == 0 {
 		word := "ok  "
@@ -97,9 +96,9 @@ func (r *report) conclude(base string) (map[outcome]int, error) {
 		counts[v.outcome]++
 		switch {
 		case v.outcome == failed:
-			_, _ = fmt.Fprintf(r.out, "failed: %s %s (%s)\n%s", v.pkg.ImportPath, test, v.tier.name, v.lastWords)
+			_, _ = fmt.Fprintf(r.out, "failed: %s %s (%s)\n%s", v.pkg.ImportPath, test, v.tier.name, v.reason)
 		case v.outcome == skipped && r.namesSkips:
-			_, _ = fmt.Fprintf(r.out, "skipped: %s (%s): %s\n", test, v.tier.name, v.lastWords)
+			_, _ = fmt.Fprintf(r.out, "skipped: %s (%s): %s\n", test, v.tier.name, v.reason)
 		}
 	}
 	err := os.WriteFile(base+".times", []byte(times.String()), 0o644)

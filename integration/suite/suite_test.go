@@ -25,13 +25,18 @@ func TestGood(t *testing.T)    { fmt.Println("--- FAIL: TestQuoted (0.00s)"); t.
 func TestMachine(t *testing.T) { lab.System(t) }
 func TestBad(t *testing.T)     { t.Error("got 1, want 2") }
 func TestCrash(t *testing.T)   { os.Exit(3) }
+func TestGoesOn(t *testing.T) {
+	t.Log("typed")
+	for i := range 3 { t.Error("error", i) }
+	for i := range 3 { t.Log("later", i) }
+}
 `
 
 // enterSample enters a module with two packages of the same name.
 func enterSample(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, fstest.MapFS{
-		"go.mod":        {Data: []byte("module m\n")},
+		"go.mod":        {Data: []byte("module m\ngo 1.27\n")},
 		"a/p/p_test.go": {Data: []byte(sample)},
 		"b/p/p_test.go": {Data: []byte(strings.Replace(sample, "TestGood", "TestGoodToo", 1))},
 	}); err != nil {
@@ -52,6 +57,8 @@ func TestRunTier(t *testing.T) {
 		{"system", "", "", "\n2 passed, 0 failed, 0 skipped\n", false},
 		{"extended", "Bad", "", "got 1, want 2", true},
 		{"extended", "Bad", "", "failed: m/a/p TestBad (extended)\n    p_test.go:", true},
+		{"extended", "GoesOn", "", "TestGoesOn (extended)\n    p_test.go:14: typed\n    p_test.go:15: error 0\n", true},
+		{"extended", "GoesOn", "", "error 0\n    p_test.go:15: error 2\n    p_test.go:16: later 2\n", true},
 		{"extended", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
 		{"extended", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
 		{"extended", "Mistyped", "", "", true},
@@ -117,30 +124,32 @@ func TestMarksAreFound(t *testing.T) {
 	}
 }
 
-func TestLastWordsAreTheTestsOwn(t *testing.T) {
+func TestCauseIsTheTestsOwn(t *testing.T) {
 	const output = `=== RUN   TestMap/sub
     p_test.go:1: own
 === CONT  TestMapTwice
-    p_test.go:2: another's
+` + errorBegin + `    p_test.go:2: another's` + errorEnd + `
 --- FAIL: TestMap (0.00s)
 `
-	got := lastWords(output, "TestMap")
+	got := cause(output, "TestMap")
 	if got != "    p_test.go:1: own\n" {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestLastWordsAreTheFailedSubtests(t *testing.T) {
-	const output = `=== RUN   TestMap/bad
-    p_test.go:1: the cause
-=== CONT  TestMap/good
+func TestCauseIsTheFailedSubtests(t *testing.T) {
+	const output = `=== RUN   TestMap/good
     p_test.go:2: passing
+=== CONT  TestMap/bad
+` + errorBegin + `    p_test.go:1: the cause
+        in two lines` + errorEnd + `
+=== CONT  TestMap/good
     p_test.go:3: passing
 --- FAIL: TestMap/bad (0.00s)
 --- FAIL: TestMap (0.00s)
 `
-	got := lastWords(output, "TestMap")
-	if got != "    p_test.go:1: the cause\n" {
+	got := cause(output, "TestMap")
+	if got != "    p_test.go:1: the cause\n        in two lines\n" {
 		t.Errorf("got %q", got)
 	}
 }
