@@ -55,7 +55,7 @@ func TestMachinesAzurite(t *testing.T) {
 	screen := wantShell(t, m1, 0, "the key of the storage account lab", setup+" 2>&1")
 	manual.Shows(t, "azure-setup", screen)
 	printed := regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`).FindStringSubmatch(screen)
-	if printed == nil || strings.Contains(screen, server.Key) || strings.Contains(screen, "S3") {
+	if printed == nil || strings.Contains(screen, server.Key) || strings.Contains(withoutRandomText(screen), "S3") {
 		t.Fatal("want the command and the code, but neither the key nor a word of S3")
 	}
 	join := "echo " + printed[2] + " | " + printed[1] + " --code-file - --yes"

@@ -46,6 +46,12 @@ func wantShell(t *testing.T, m *machines.Machine, code int, pattern, script stri
 	return r.Stdout
 }
 
+// randomText matches public keys, the IDs of backups, and the join code.
+var randomText = regexp.MustCompile(`ed25519:\S+|\b[0-9A-Z]{26}\b|Join code: \S+`)
+
+// withoutRandomText removes from a screen of setup what can spell any short word by chance.
+func withoutRandomText(screen string) string { return randomText.ReplaceAllString(screen, "") }
+
 // converse runs `steward setup` on a terminal, and types an answer after each prompt.
 func converse(t *testing.T, m *machines.Machine, command string, promptsAndAnswers ...string) string {
 	t.Helper()
@@ -261,7 +267,8 @@ func TestSetupDirectory(t *testing.T) {
 		"Name of", "shop",
 		"Store for", "/srv/file", "(empty: /srv/file)", "s3://bucket/prod", "URL of the S3", "http://127.0.0.1:1",
 		"access key ID", "backup", "secret key", "secret", "(empty: s3://bucket/prod)", "/srv/typed")
-	if _, preview, _ := strings.Cut(screen, "/srv/typed"); strings.Contains(preview, "s3") {
+	_, preview, _ := strings.Cut(screen, "/srv/typed")
+	if strings.Contains(withoutRandomText(preview), "s3") {
 		t.Errorf("the preview has answers about S3:\n%s", preview)
 	}
 	if !strings.Contains(screen, "name: shop") {

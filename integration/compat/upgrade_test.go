@@ -47,7 +47,7 @@ func TestAdopt(t *testing.T) {
 	s.expectExit(t, fail.Usage, listed+".*--yes", adopt)
 	s.expectExit(t, fail.Unsafe, adopt, get)
 	out := s.expectExit(t, fail.Unsafe, adopt, "backup verify --all")
-	if strings.Contains(out, "damaged") || strings.Contains(out, "BAD") {
+	if regexp.MustCompile(`damaged|\bBAD\b`).MatchString(out) {
 		t.Errorf("an unsigned backup is called damaged:\n%s", out)
 	}
 

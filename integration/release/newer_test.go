@@ -133,7 +133,7 @@ func newNewerSite(t *testing.T) newerSite {
 
 var (
 	sealLines   = regexp.MustCompile(`(?m)^  "signature": .*\n`)
-	damageWords = regexp.MustCompile(`BAD|document is damaged|damaged or missing|backup-damaged`)
+	damageWords = regexp.MustCompile(`\bBAD\b|document is damaged|damaged or missing|backup-damaged`)
 	formatLine  = regexp.MustCompile(`(?m)^  "format": .*\n`)
 )
 
