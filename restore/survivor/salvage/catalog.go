@@ -78,13 +78,14 @@ func (s *scan) readPage(c *catalog, name bucketName) []element {
 	return elements
 }
 
-// namedRoots returns the pages that the commits since a compaction have named as the root of the keys.
-func (s *scan) namedRoots(compacted int64) map[uint64]bool {
-	named := map[uint64]bool{}
-	for _, c := range s.catalogs {
+// namedRoots returns the pages that the commits since a compaction have named as the root of the keys. Each
+// has a rank above 0, which is higher for a later commit.
+func (s *scan) namedRoots(compacted int64) map[uint64]int {
+	named := map[uint64]int{}
+	for i, c := range slices.Backward(s.catalogs) {
 		id, _ := bucketRoot(valueOf(c.buckets, string(keyBucket)))
 		if c.compacted == compacted || c.index == 0 {
-			named[id] = true
+			named[id] = len(s.catalogs) - i
 		}
 	}
 	return named

@@ -314,9 +314,6 @@ func (r *replay) finish() {
 		k := &r.keys[i]
 		if k.live == nil && k.last != nil && r.unrequested.Has(i) && r.isLogged(k.last) && !r.outlastsLog {
 			k.live = k.last
-			if !r.isAnchored(k.last) { // the entry that made it may be earlier, and a deletion may follow
-				r.undecided.Add(string(k.name))
-			}
 		}
 	}
 	r.undecided.join(r.stretch.doubts)

@@ -102,12 +102,14 @@ func (s *scan) chooseTrees(compacted int64) (c cover) {
 		return c
 	}
 	named, history := s.namedRoots(compacted), place{revision: compacted + 1}
-	current := func(id uint64) bool { return named[id] || history.before(s.branches[id].end) }
+	current := func(id uint64) bool { return named[id] > 0 || history.before(s.branches[id].end) }
 	best := slices.MaxFunc(ids, func(x, y uint64) int {
 		a, b := s.branches[x], s.branches[y]
-		// Above the compaction a hole does no harm: any page's record is valid there.
+		// Above the compaction a hole does no harm: any page's record is valid there. A former root can
+		// look as good as the last one, if the page of its last leaf was used again for that leaf.
 		return cmp.Or(compareBools(current(x), current(y)), cmp.Compare(a.height, b.height),
-			earlier(a.hole, history).compare(earlier(b.hole, history)), a.end.compare(b.end))
+			earlier(a.hole, history).compare(earlier(b.hole, history)), a.end.compare(b.end),
+			cmp.Compare(named[x], named[y]))
 	})
 	root, visited := s.branches[best], map[*branch]bool{}
 	s.claim(root, root.end, mainTree, &c.all, visited)
@@ -116,7 +118,7 @@ func (s *scan) chooseTrees(compacted int64) (c cover) {
 	for _, id := range ids {
 		s.claim(s.branches[id], s.branches[id].end, otherTree, &c.all, visited)
 	}
-	if named[best] && !s.hasRival(root) {
+	if named[best] > 0 && !s.hasRival(root) {
 		c.start = root.children[0].first
 	}
 	return c

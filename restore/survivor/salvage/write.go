@@ -61,8 +61,10 @@ func (r *replay) count(k *key, report *Report) {
 	} else {
 		report.FromPages++
 	}
-	// A deletion after the record would be in the log, or above the compaction.
-	if k.live.origin != mainTree && k.live.revision <= r.compacted && !r.isLogged(k.live) {
+	// A compacted deletion leaves no record, and the outcomes of compacted requests are only guessed. So the
+	// log rules one out only if it shows which entry made the record, and no later one concerns the key.
+	isLast := r.isAnchored(k.live) && r.unrequested.Has(k.position)
+	if k.live.origin != mainTree && k.live.revision <= r.compacted && !isLast {
 		report.Unvouched.Add(string(k.name))
 	}
 }

@@ -1,0 +1,84 @@
+package salvage
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	bolt "go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// compactedFirst returns a sound database, and the puts of key0 to key11. A compaction has removed key0, whose
+// record was the first. Free pages still have it, in a tree that ends like the real one.
+func compactedFirst(t *testing.T) (path string, log []*pb.InternalRaftRequest) {
+	var records []*record
+	for i := range int64(12) {
+		key, value := fmt.Append(nil, "key", i), []byte(strings.Repeat(fmt.Sprint(i), 500))
+		stored, err := proto.Marshal(&mvccpb.KeyValue{
+			Key: key, Value: value, CreateRevision: i + 2, ModRevision: i + 2, Version: 1,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		records = append(records, &record{value: stored, revision: i + 2})
+		log = append(log, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: value}})
+	}
+	s, path := readSettings(nil), filepath.Join(t.TempDir(), "db")
+	s.setRevision(14)
+	if err := writeDatabase(t.Context(), path, records, s); err != nil {
+		t.Fatal(err)
+	}
+	db, err := bolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = db.Update(func(tx *bolt.Tx) error {
+		keys := tx.Bucket([]byte(keyBucket))
+		first, _ := keys.Cursor().First()
+		return errors.Join(keys.Delete(first),
+			tx.Bucket([]byte(metaBucket)).Put([]byte(indexKey), []byte{0, 0, 0, 0, 0, 0, 0, 112}))
+	})
+	if err := errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return path, log
+}
+
+// TestCompactedDeletion: the log has the deletion, but the record that decided its condition is compacted
+// too. The key then stays deleted, or is named.
+func TestCompactedDeletion(t *testing.T) {
+	db, log := compactedFirst(t)
+	log = append(log, &pb.InternalRaftRequest{Txn: &pb.TxnRequest{
+		Compare: []*pb.Compare{{
+			Key: []byte("older than the log"), Target: pb.Compare_VALUE,
+			TargetUnion: &pb.Compare_Value{Value: []byte("yes")},
+		}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{
+			RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("key0")},
+		}}},
+	}})
+	in := Input{DB: db, Log: func(visit func(uint64, []byte)) error {
+		for i, request := range log {
+			encoded, err := proto.Marshal(request)
+			if err != nil {
+				return err
+			}
+			visit(uint64(100+i), encoded) //nolint:gosec // it is small
+		}
+		return nil
+	}}
+	r, err := Run(t.Context(), in, filepath.Join(t.TempDir(), "out"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	isNamed := slices.Equal(r.Unvouched.First, []string{"key0"})
+	if r.FromPages-int64(r.Unvouched.Count) != 11 || r.FromPages > 11 && !isNamed {
+		t.Errorf("want 11 keys without a doubt, and key0 only with one: %+v", r)
+	}
+}
