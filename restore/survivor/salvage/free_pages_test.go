@@ -50,9 +50,9 @@ func compactedFirst(t *testing.T) (path string, log []*pb.InternalRaftRequest) {
 	return path, log
 }
 
-// TestCompactedDeletion: the log has the deletion, but the record that decided its condition is compacted
-// too. The key then stays deleted, or is named.
-func TestCompactedDeletion(t *testing.T) {
+// salvageDeletion salvages that database. Its log has the deletion of key0, but the record that decided its
+// condition is compacted too. The later requests follow the database's last commit.
+func salvageDeletion(t *testing.T, later ...*pb.InternalRaftRequest) *Report {
 	db, log := compactedFirst(t)
 	log = append(log, &pb.InternalRaftRequest{Txn: &pb.TxnRequest{
 		Compare: []*pb.Compare{{
@@ -64,7 +64,7 @@ func TestCompactedDeletion(t *testing.T) {
 		}}},
 	}})
 	in := Input{DB: db, Log: func(visit func(uint64, []byte)) error {
-		for i, request := range log {
+		for i, request := range append(log, later...) {
 			encoded, err := proto.Marshal(request)
 			if err != nil {
 				return err
@@ -77,8 +77,25 @@ func TestCompactedDeletion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return r
+}
+
+// TestCompactedDeletion: the key stays deleted, or is named.
+func TestCompactedDeletion(t *testing.T) {
+	r := salvageDeletion(t)
 	isNamed := slices.Equal(r.Unvouched.First, []string{"key0"})
 	if r.FromPages-int64(r.Unvouched.Count) != 11 || r.FromPages > 11 && !isNamed {
 		t.Errorf("want 11 keys without a doubt, and key0 only with one: %+v", r)
+	}
+}
+
+// TestWriteAfterCompactedDeletion: the new key can get the old one's version, and the deletion's revision.
+func TestWriteAfterCompactedDeletion(t *testing.T) {
+	r := salvageDeletion(t, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("key0"), Value: []byte("new")}})
+	if !slices.Contains(r.Undecided.First, "key0") {
+		t.Errorf("key0 is not named: %+v", r)
+	}
+	if r.Revision != 15 && !r.Unaligned {
+		t.Errorf("want revision 15, or a doubt about it: %+v", r)
 	}
 }

@@ -35,6 +35,8 @@ type replay struct {
 	counting bool
 	// unaligned means that no anchor tells that revision.
 	unaligned bool
+	// undercounted means that entries after the database's last commit were counted as compacted ones.
+	undercounted bool
 	// outlastsLog means that the database may have writes after the log's end.
 	outlastsLog bool
 	// incomplete means that records are lost which the log cannot make again for certain.
@@ -157,6 +159,9 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 	if isAnchor {
 		r.synchronise(r.pending[0].revision - 1)
 		r.pending = r.pending[1:]
+	}
+	if 0 < r.included && r.included < index && r.revision < r.compacted && len(r.pending) == 0 {
+		r.undercounted = true
 	}
 	o := r.outcomeOf(index, request)
 	r.markRequested(request)

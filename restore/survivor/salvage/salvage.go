@@ -145,7 +145,7 @@ func (w *work) conclude(r *replay, log *survey, named place, out result) {
 		missing.add(revisions(firstWrite, w.report.Revision))
 	}
 	w.report.addMissing(missing)
-	w.report.Undecided, w.report.Unaligned = r.undecided, r.unaligned && len(log.keys) > 0
+	w.report.Undecided, w.report.Unaligned = r.undecided, r.unaligned && len(log.keys) > 0 || r.undercounted
 	oldest := slices.IndexFunc(r.records, func(r record) bool { return !r.tombstone })
 	outruns := func(a anchor) bool { return a.revision > int64(min(a.index, mostRevision)) }
 	w.report.PredatesLog = oldest >= 0 && !log.asks(&r.records[oldest]) ||

@@ -25,7 +25,7 @@ func (r *replay) collect(report *Report) (result, error) {
 	for i := range r.keys {
 		k := &r.keys[i]
 		last := r.stateOf(k)
-		if k.guessedGone {
+		if k.guessedGone || k.rebuilt != nil && r.mayBeDeleted(k) {
 			r.undecided.Add(string(k.name))
 		}
 		if !last.exists || len(k.name) == 0 {
@@ -61,12 +61,19 @@ func (r *replay) count(k *key, report *Report) {
 	} else {
 		report.FromPages++
 	}
-	// A compacted deletion leaves no record, and the outcomes of compacted requests are only guessed. So the
-	// log rules one out only if it shows which entry made the record, and no later one concerns the key.
-	isLast := r.isAnchored(k.live) && r.unrequested.Has(k.position)
-	if k.live.origin != mainTree && k.live.revision <= r.compacted && !isLast {
+	if r.mayBeDeleted(k) {
 		report.Unvouched.Add(string(k.name))
 	}
+}
+
+// mayBeDeleted reports whether a compacted deletion may have followed a key's newest record. It leaves no
+// record, and the outcomes of compacted requests are only guessed. So outside the best tree, the log must show
+// which entry made the record, and that no later one concerns the key.
+func (r *replay) mayBeDeleted(k *key) bool {
+	if k.live == nil || k.live.origin == mainTree || k.live.revision > r.compacted {
+		return false
+	}
+	return !r.isAnchored(k.live) || !r.unrequested.Has(k.position)
 }
 
 // batchBytes bounds the memory of a transaction.
