@@ -20,6 +20,8 @@ type history struct {
 	vouched spans
 	// torn has the revisions of records that were dropped.
 	torn spans
+	// lastTorn has the last such revision of each key.
+	lastTorn map[string]int64
 	// gaps are where no tree and no snapshot shows what there was.
 	gaps spans
 }
@@ -56,7 +58,7 @@ func (h *history) mayLack(revision int64) bool {
 
 // newHistory takes the records of the scan. older is the span of a snapshot whose records are among them.
 func newHistory(s *scan, c cover, older span, compacted int64, log *survey) *history {
-	h := &history{records: s.records, compacted: compacted, vouched: c.main}
+	h := &history{records: s.records, compacted: compacted, vouched: c.main, lastTorn: map[string]int64{}}
 	witnesses := []span{older}
 	for _, l := range slices.AppendSeq(s.inline, maps.Values(s.leaves)) {
 		witnesses = append(witnesses, l.span)
@@ -122,6 +124,7 @@ func (h *history) dropTorn(log *survey) {
 		r := &h.records[i]
 		if first.revision < r.revision && r.revision <= reach && log.contradicts(r) {
 			h.torn.add(revisions(r.revision, r.revision))
+			h.lastTorn[string(r.keyValue().Key)] = r.revision
 		}
 	}
 	h.records = slices.DeleteFunc(h.records, func(r record) bool {

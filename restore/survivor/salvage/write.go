@@ -28,14 +28,15 @@ func (r *replay) collect(report *Report) (result, error) {
 		if k.guessedGone || k.rebuilt != nil && r.mayBeDeleted(k) {
 			r.undecided.Add(string(k.name))
 		}
+		presumed := r.acceptsPresumed(k)
+		if last.ModRevision < r.lastTorn[string(k.name)] ||
+			last.exists && (presumed || k.rebuilt == nil && k.live.disputed) {
+			report.Stale.Add(string(k.name))
+		}
 		if !last.exists || len(k.name) == 0 {
 			continue
 		}
 		out.leases[last.Lease] = true
-		presumed := r.acceptsPresumed(k)
-		if presumed || k.rebuilt == nil && k.live.disputed {
-			report.Stale.Add(string(k.name))
-		}
 		if !presumed && k.rebuilt == nil {
 			out.records = append(out.records, k.live)
 			r.count(k, report)

@@ -63,8 +63,13 @@ func salvageDeletion(t *testing.T, later ...*pb.InternalRaftRequest) *Report {
 			RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("key0")},
 		}}},
 	}})
+	return salvageWith(t, db, append(log, later...))
+}
+
+// salvageWith gives the first request the index 100.
+func salvageWith(t *testing.T, db string, log []*pb.InternalRaftRequest) *Report {
 	in := Input{DB: db, Log: func(visit func(uint64, []byte)) error {
-		for i, request := range append(log, later...) {
+		for i, request := range log {
 			encoded, err := proto.Marshal(request)
 			if err != nil {
 				return err
@@ -97,5 +102,18 @@ func TestWriteAfterCompactedDeletion(t *testing.T) {
 	}
 	if r.Revision != 15 && !r.Unaligned {
 		t.Errorf("want revision 15, or a doubt about it: %+v", r)
+	}
+}
+
+// TestDroppedRecord: the record of key5 counts as torn, since the log has only another value for it. The log
+// makes its revision for another key, so that is not reported as missing.
+func TestDroppedRecord(t *testing.T) {
+	db, log := compactedFirst(t)
+	log[5].Put.Key = []byte("another")
+	r := salvageWith(t, db, append(log, &pb.InternalRaftRequest{
+		Put: &pb.PutRequest{Key: []byte("key5"), IgnoreLease: true},
+	}))
+	if !slices.Contains(r.Stale.First, "key5") {
+		t.Errorf("key5 is not named: %+v", r)
 	}
 }
