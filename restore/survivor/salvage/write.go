@@ -68,8 +68,8 @@ func (r *replay) count(k *key, report *Report) {
 }
 
 // mayBeDeleted reports whether a compacted deletion may have followed a key's newest record. It leaves no
-// record, and the outcomes of compacted requests are only guessed. So outside the best tree, the log must show
-// which entry made the record, and that no later one concerns the key.
+// record, and the outcomes of compacted requests are only guessed. So outside the best tree, the log must
+// show which entry made the record, and that no later one concerns the key.
 func (r *replay) mayBeDeleted(k *key) bool {
 	if k.live == nil || k.live.origin == mainTree || k.live.revision > r.compacted {
 		return false
