@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// compactedFirst returns a sound database, and the puts of key0 to key11. A compaction has removed key0, whose
-// record was the first. Free pages still have it, in a tree that ends like the real one.
+// compactedFirst returns a sound database, and the puts of key0 to key11. A compaction has removed key0,
+// whose record was the first. Free pages still have it, in a tree that ends like the real one.
 func compactedFirst(t *testing.T) (path string, log []*pb.InternalRaftRequest) {
 	var records []*record
 	for i := range int64(12) {
