@@ -2,38 +2,18 @@ package salvage
 
 import (
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	bolt "go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // compactedFirst returns a sound database, and the puts of key0 to key11. A compaction has removed key0,
 // whose record was the first. Free pages still have it, in a tree that ends like the real one.
 func compactedFirst(t *testing.T) (path string, log []*pb.InternalRaftRequest) {
-	var records []*record
-	for i := range int64(12) {
-		key, value := fmt.Append(nil, "key", i), []byte(strings.Repeat(fmt.Sprint(i), 500))
-		stored, err := proto.Marshal(&mvccpb.KeyValue{
-			Key: key, Value: value, CreateRevision: i + 2, ModRevision: i + 2, Version: 1,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		records = append(records, &record{value: stored, revision: i + 2})
-		log = append(log, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: value}})
-	}
-	s, path := readSettings(nil), filepath.Join(t.TempDir(), "db")
-	s.setRevision(14)
-	if err := writeDatabase(t.Context(), path, records, s); err != nil {
-		t.Fatal(err)
-	}
+	path, log = twelvePuts(t, 12, 14)
 	db, err := bolt.Open(path, 0o600, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -66,19 +46,8 @@ func salvageDeletion(t *testing.T, later ...*pb.InternalRaftRequest) *Report {
 	return salvageWith(t, db, append(log, later...))
 }
 
-// salvageWith gives the first request the index 100.
 func salvageWith(t *testing.T, db string, log []*pb.InternalRaftRequest) *Report {
-	in := Input{DB: db, Log: func(visit func(uint64, []byte)) error {
-		for i, request := range log {
-			encoded, err := proto.Marshal(request)
-			if err != nil {
-				return err
-			}
-			visit(uint64(100+i), encoded) //nolint:gosec // it is small
-		}
-		return nil
-	}}
-	r, err := Run(t.Context(), in, filepath.Join(t.TempDir(), "out"))
+	r, err := Run(t.Context(), inputOf(db, encodeRequests(t, log)), filepath.Join(t.TempDir(), "out"))
 	if err != nil {
 		t.Fatal(err)
 	}

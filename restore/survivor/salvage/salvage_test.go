@@ -18,30 +18,58 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// smallFile returns a database with a branch, and the requests of its last writes.
-func smallFile(t testing.TB) (db []byte, log [][]byte) {
+// twelvePuts writes a database with a branch, whose records are the revisions 2 to 13. It returns their
+// requests, which take turns among that many keys, from key0 on.
+func twelvePuts(t testing.TB, keys, compacted int64) (path string, log []*pb.InternalRaftRequest) {
 	var records []*record
 	for i := range int64(12) {
-		key, value := fmt.Append(nil, "key", i%9), []byte(strings.Repeat(fmt.Sprint(i), 500))
-		stored, errKV := proto.Marshal(&mvccpb.KeyValue{
-			Key: key, Value: value, CreateRevision: i%9 + 2, ModRevision: i + 2, Version: 1 + i/9,
+		key, value := fmt.Append(nil, "key", i%keys), []byte(strings.Repeat(fmt.Sprint(i), 500))
+		stored, err := proto.Marshal(&mvccpb.KeyValue{
+			Key: key, Value: value, CreateRevision: i%keys + 2, ModRevision: i + 2, Version: 1 + i/keys,
 		})
-		request, err := proto.Marshal(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: value}})
-		if err != nil || errKV != nil {
-			t.Fatal(err, errKV)
+		if err != nil {
+			t.Fatal(err)
 		}
-		records, log = append(records, &record{value: stored, revision: i + 2}), append(log, request)
+		records = append(records, &record{value: stored, revision: i + 2})
+		log = append(log, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: value}})
 	}
 	s, path := readSettings(nil), filepath.Join(t.TempDir(), "db")
-	s.setRevision(4)
-	err := writeDatabase(t.Context(), path, records, s)
-	if err == nil {
-		db, err = os.ReadFile(path)
+	s.setRevision(compacted)
+	if err := writeDatabase(t.Context(), path, records, s); err != nil {
+		t.Fatal(err)
 	}
+	return path, log
+}
+
+func encodeRequests(t testing.TB, requests []*pb.InternalRaftRequest) (log [][]byte) {
+	for _, request := range requests {
+		encoded, err := proto.Marshal(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log = append(log, encoded)
+	}
+	return log
+}
+
+// inputOf gives the first request the index 100.
+func inputOf(db string, log [][]byte) Input {
+	return Input{DB: db, Log: func(visit func(uint64, []byte)) error {
+		for i, request := range log {
+			visit(uint64(100+i), request) //nolint:gosec // it is small
+		}
+		return nil
+	}}
+}
+
+// smallFile returns a database with a branch, and the requests of its last writes.
+func smallFile(t testing.TB) (db []byte, log [][]byte) {
+	path, requests := twelvePuts(t, 9, 4)
+	db, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return db, log[6:]
+	return db, encodeRequests(t, requests[6:])
 }
 
 // FuzzSalvage: any file, with any further request in its log, gives a sound database or ErrNothing.
@@ -69,13 +97,7 @@ func TestChangedHeaders(t *testing.T) {
 }
 
 func wantSound(t *testing.T, dir string, db []byte, log [][]byte) {
-	in, out := Input{DB: filepath.Join(dir, "in")}, filepath.Join(dir, "out")
-	in.Log = func(visit func(uint64, []byte)) error {
-		for i, request := range log {
-			visit(uint64(100+i), request) //nolint:gosec // it is small
-		}
-		return nil
-	}
+	in, out := inputOf(filepath.Join(dir, "in"), log), filepath.Join(dir, "out")
 	err := errors.Join(os.WriteFile(in.DB, db, 0o600), os.RemoveAll(out))
 	if err != nil {
 		t.Fatal(err)
