@@ -78,14 +78,22 @@ func (s *scan) readPage(c *catalog, name bucketName) []element {
 	return elements
 }
 
-// namedRoots returns the pages that the commits since a compaction have named as the root of the keys. Each
-// has a rank above 0, which is higher for a later commit.
-func (s *scan) namedRoots(compacted int64) map[uint64]int {
-	named := map[uint64]int{}
+// A rootRank says how recently a commit has named a page as the root of the keys. A later commit gives a
+// higher rank.
+type rootRank int
+
+const (
+	notNamed      rootRank = iota // also what a map gives for a page that it lacks
+	namedByOldest                 // each later catalog adds one
+)
+
+// namedRoots returns the pages that the commits since a compaction have named as the root of the keys.
+func (s *scan) namedRoots(compacted int64) map[uint64]rootRank {
+	named, oldest := map[uint64]rootRank{}, len(s.catalogs)-1
 	for i, c := range slices.Backward(s.catalogs) {
 		id, _ := bucketRoot(valueOf(c.buckets, string(keyBucket)))
 		if c.compacted == compacted || c.index == 0 {
-			named[id] = len(s.catalogs) - i
+			named[id] = namedByOldest + rootRank(oldest-i)
 		}
 	}
 	return named

@@ -102,7 +102,7 @@ func (s *scan) chooseTrees(compacted int64) (c cover) {
 		return c
 	}
 	named, history := s.namedRoots(compacted), place{revision: compacted + 1}
-	current := func(id uint64) bool { return named[id] > 0 || history.before(s.branches[id].end) }
+	current := func(id uint64) bool { return named[id] != notNamed || history.before(s.branches[id].end) }
 	best := slices.MaxFunc(ids, func(x, y uint64) int {
 		a, b := s.branches[x], s.branches[y]
 		// Above the compaction a hole does no harm: any page's record is valid there. A former root can
@@ -118,7 +118,7 @@ func (s *scan) chooseTrees(compacted int64) (c cover) {
 	for _, id := range ids {
 		s.claim(s.branches[id], s.branches[id].end, otherTree, &c.all, visited)
 	}
-	if named[best] > 0 && !s.hasRival(root) {
+	if named[best] != notNamed && !s.hasRival(root) {
 		c.start = root.children[0].first
 	}
 	return c
