@@ -4,5 +4,6 @@
 //
 // A [Control] starts, stops and holds workloads. [Configure] changes the settings of an etcd, [CreateEtcd]
 // writes a new one, and [UndoEdits] restores the files. [FindProgram] finds an etcd program that can replay a
-// member's write-ahead log. [ForceNewCluster] sets that flag for one start; restore/survivor decides when.
+// member's write-ahead log. [ForceNewCluster] sets --force-new-cluster for one start; restore/survivor
+// decides when.
 package control
