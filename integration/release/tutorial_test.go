@@ -74,12 +74,18 @@ func pasteInto(t *testing.T, s *shell) func(commands string) string {
 }
 
 // TestTutorial pastes the tutorial, and compares the output with the page. Where the page pauses, it repeats
-// the commands, which only read, until their output is there.
+// the commands, which only read, until their output is there. Nothing may be left outside the directory.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
 	s := newShell(t, "STEWARD_CONFIG=", "STEWARD_LISTEN="+lab.FreeAddr(t), "ETCDCTL_COMMAND_TIMEOUT=1m",
 		"ETCDCTL_DIAL_TIMEOUT=1m")
+	// This also stands in for root's defaults below /var, so that a faulty page does not write to the host.
+	outside := t.TempDir()
+	for name := range strings.FieldsSeq("STATE_DIRECTORY CACHE_DIRECTORY STEWARD_STATE HOME TMPDIR " +
+		"XDG_STATE_HOME XDG_CACHE_HOME XDG_CONFIG_HOME") {
+		s.env = append(s.env, name+"="+outside)
+	}
 	s.run(`mkdir tools; ln -s "$1" tools/etcd; ln -s "$2" tools/etcdctl`, lab.Tool(t, "etcd-3.6"),
 		lab.Tool(t, "etcdctl"))
 	page := strings.NewReplacer("127.0.0.1:23790", lab.FreeAddr(t), "127.0.0.1:23800", lab.FreeAddr(t)).
@@ -97,5 +103,8 @@ func TestTutorial(t *testing.T) {
 		} else if err := shows(paste(commands), shown); err != nil {
 			t.Fatalf("%s%v", commands, err)
 		}
+	}
+	if left := s.run(`find "$1" -mindepth 1`, outside); left != "" {
+		t.Errorf("the tutorial has left files outside its directory:\n%s", left)
 	}
 }
