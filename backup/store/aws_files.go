@@ -12,8 +12,9 @@ import (
 )
 
 // FindAWSKeys returns the keys and the region that this user has in the environment or in AWS's shared files,
-// and where the keys are. A profile overrides the environment. Fields that were not found are empty.
-func FindAWSKeys(ctx context.Context, profile string) (found S3Options, place string) {
+// and where the keys are. A profile overrides the environment, whose keys count only withEnvironment. Fields
+// that were not found are empty.
+func FindAWSKeys(ctx context.Context, profile string, withEnvironment bool) (found S3Options, place string) {
 	if checkAWSFiles() != nil {
 		return found, "" // opening the store reports it
 	}
@@ -26,7 +27,7 @@ func FindAWSKeys(ctx context.Context, profile string) (found S3Options, place st
 		}
 	})
 	keys, place := env.Credentials, "AWS_ACCESS_KEY_ID"
-	if profile != "" || !keys.HasKeys() {
+	if profile != "" || !keys.HasKeys() || !withEnvironment {
 		keys, place = shared.Credentials, "the AWS profile "+name
 	}
 	return S3Options{

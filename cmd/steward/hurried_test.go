@@ -3,8 +3,8 @@ package main
 import (
 	"time"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/app"
-	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/change"
 )
 
@@ -12,7 +12,7 @@ import (
 // are, since the machines of tests are busy.
 func hurriedSteward() {
 	o := app.Defaults()
-	o.Pace = command.Pace{
+	o.Pace = session.Pace{
 		Members: change.Pace{
 			Hold: 2 * time.Second, Dead: 10 * time.Second, Watch: 5 * time.Second, Calm: 10 * time.Second,
 			Poll: time.Second, NoProgress: 5 * time.Minute, Promote: 10 * time.Minute, Retry: 5 * time.Minute,

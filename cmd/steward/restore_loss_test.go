@@ -2,12 +2,13 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/operation/restores"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/restorecmd"
-	"etcd-steward/cmd/steward/internal/source"
 )
 
 // losses is a program for the scripts: `losses --to-revision N` prints the loss report of `restore plan`,
@@ -22,12 +23,12 @@ type lossOptions struct {
 	patience time.Duration
 }
 
-func (o *lossOptions) run(ctx context.Context, s *command.Session) error {
-	at, err := o.point.Point(s.Call)
+func (o *lossOptions) run(ctx context.Context, s *command.Call) error {
+	at, err := o.point.Point(s)
 	if err != nil {
 		return err
 	}
-	view, err := source.View(ctx, s, &source.Request{Use: source.Reading})
+	view, err := source.View(ctx, s.Session, &source.Request{Use: source.Reading})
 	if err != nil {
 		return err
 	}
@@ -35,5 +36,6 @@ func (o *lossOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	return s.PrintTo(s.Stdout, restorecmd.FindLoss(ctx, s, located, view, o.point.Without, o.patience).Print)
+	loss := restores.FindLoss(ctx, s.Session, located, view, strings.Join(o.point.Without, ","), o.patience)
+	return s.PrintTo(s.Stdout, loss.Print)
 }

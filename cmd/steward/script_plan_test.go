@@ -14,8 +14,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -25,11 +26,11 @@ const testKind = "test-files"
 
 // fileKind is a kind of plan for the scripts. Its steps create files in the directory $WORLD, fail while a
 // file <step>.sick exists, and hang while a file <step>.stuck exists.
-type fileKind struct{ plancmd.Base }
+type fileKind struct{ plans.Base }
 
 func (fileKind) Owns(name string) bool { return name == testKind }
 
-func (fileKind) Prepare(_ context.Context, j *plancmd.Joined) error {
+func (fileKind) Prepare(_ context.Context, j *plans.Joined) error {
 	dir := os.Getenv("WORLD")
 	j.Runner.Actions = plan.Actions{"file": {
 		Do: func(ctx context.Context, t *plan.Task) error {
@@ -58,12 +59,12 @@ func planner() {
 	runAlone(&command.Spec{Args: "STEP...", Run: openTestPlan})
 }
 
-func openTestPlan(ctx context.Context, s *command.Session) error {
+func openTestPlan(ctx context.Context, s *command.Call) error {
 	p, err := testPlan(s.Arguments)
 	if err != nil {
 		return err
 	}
-	all, err := plancmd.Open(ctx, s)
+	all, err := plans.Open(ctx, s.Session)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func openTestPlan(ctx context.Context, s *command.Session) error {
 func testPlan(args []string) (*plan.Plan, error) {
 	p := plan.Plan{
 		Kind: testKind, Title: "make some files", Cluster: "cdf818194e3a8c32", Made: time.Now(),
-		MadeBy: command.Hostname(), Warnings: []string{"files may be made"},
+		MadeBy: session.Hostname(), Warnings: []string{"files may be made"},
 	}
 	for _, arg := range args {
 		arg, after, _ := strings.Cut(arg, "<")

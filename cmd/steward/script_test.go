@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/fail"
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 // confined returns options without this host's configuration and daemon.
 func confined() app.Options {
 	o := app.Defaults()
-	o.Kinds = []plancmd.Kind{fileKind{}}
+	o.Kinds = []plans.Kind{fileKind{}}
 	o.Sources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
 		Root:  os.Getenv("MACHINE_ROOT"), // files that stand for a master

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/cli"
@@ -158,7 +159,7 @@ func TestEveryPlanKeepsItsWarnings(t *testing.T) {
 			Name: "steward", Uses: spec.Uses,
 			RunBare: func(_ context.Context, c *command.Call) error { return work(c, failure) },
 		}
-		command.NewTree(stub, command.Env{Stdout: &out, Stderr: &notes}).Run(t.Context(), flags...)
+		command.NewTree(stub, session.Env{Stdout: &out, Stderr: &notes}).Run(t.Context(), flags...)
 		return out.String(), notes.String()
 	}
 	tried := 0

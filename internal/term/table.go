@@ -313,3 +313,12 @@ func (c column) leastWidth() int {
 	}
 	return least
 }
+
+// RepeatedFields returns one field for each value, the first one with the name.
+func RepeatedFields(name string, values []string) (fields []string) {
+	for _, v := range values {
+		fields = append(fields, name, v)
+		name = ""
+	}
+	return fields
+}

@@ -49,6 +49,7 @@ type Config struct {
 	// withoutBackups is the selected etcd if it belongs to no configured cluster, and no store was passed.
 	withoutBackups string
 	azureSecret    secret   // see Options.AzureSecret
+	keys           S3Keys   // see Options.Keys
 	unused         []string // see [CredentialFacts]
 	configured     configuredEncryption
 }

@@ -66,7 +66,7 @@ func (r *resolver) applyCredentials() {
 			return
 		}
 	}
-	otherKeys := r.given("s3.profile") || own && r.KeysVariable() != "" // the user's, not the daemon's
+	otherKeys := r.given("s3.profile") || own && (r.KeysVariable() != "" || r.keys.ID != "") // the user's, not the daemon's
 	needless, withoutLogin, used := r.needlessFields(dir), r.azureBlocksWithoutLogin(), map[string]bool{}
 	ownTLS := map[string]bool{} // files of two sources do not fit each other
 	for _, cl := range r.Clusters {

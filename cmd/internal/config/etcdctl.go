@@ -35,6 +35,7 @@ func (r *resolver) applyEtcdctl() error {
 		}
 	}
 	user, _ := r.lookup("ETCDCTL_USER")
+	user = cmp.Or(r.opts.Login, user)
 	name, password, found := strings.Cut(user, ":")
 	if cluster.passwordFrom = "ETCDCTL_USER"; !found {
 		cluster.passwordFrom = "ETCDCTL_PASSWORD"

@@ -49,6 +49,10 @@ type Options struct {
 	TakesCard bool
 	// AzureSecret stands in for the content of the file that a flag names as Azure's key or token.
 	AzureSecret string
+	// Keys and Login, which is USER:PASSWORD, are a person's. They count like AWS_ACCESS_KEY_ID and
+	// ETCDCTL_USER, but no child process sees them.
+	Keys  S3Keys
+	Login string
 	// text stands in for the content of the file.
 	text []byte
 	// Etcdctl honours etcdctl's variables: ETCDCTL_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD,
@@ -76,6 +80,12 @@ type Options struct {
 	// LookupEnv replaces os.LookupEnv.
 	LookupEnv func(string) (string, bool)
 }
+
+// S3Keys are those of an S3 account. Token is set for temporary ones.
+type S3Keys struct{ ID, Secret, Token string }
+
+// String hides the keys from logs and error messages.
+func (S3Keys) String() string { return "(S3 keys)" }
 
 // resolver fills a Config from the sources that its options allow.
 type resolver struct {
@@ -113,7 +123,7 @@ func Resolve(opts Options) (*Config, error) {
 	}
 	c := &Config{sources: sources{origins: map[string]Origin{}}, lookup: opts.LookupEnv}
 	c.ListenTLS.config, c.backedUp, c.root = c, opts.BackedUp, opts.Root
-	c.azureSecret = secret(opts.AzureSecret)
+	c.azureSecret, c.keys = secret(opts.AzureSecret), opts.Keys
 	r := &resolver{Config: c, opts: opts}
 	if err := r.readFile(); err != nil {
 		return nil, err

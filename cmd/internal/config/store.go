@@ -76,6 +76,9 @@ func (c *Config) storeConfig(url string, s3 S3, a Azure, block string) (store.Co
 		}
 		*k.to = strings.TrimSpace(string(text))
 	}
+	if s.AccessKeyID == "" && s.Profile == "" {
+		s.AccessKeyID, s.SecretAccessKey, s.SessionToken = c.keys.ID, c.keys.Secret, c.keys.Token
+	}
 	return store.Config{URL: url, S3: s}, nil
 }
 

@@ -77,7 +77,7 @@ func (e *editor) setStore(a Answers) {
 	if a.StoreCA != nil {
 		e.setValue(storeCAFile, "s3", "ca_file")
 	}
-	if a.Keys != (Keys{}) { // these would override the credentials
+	if a.Keys != (config.S3Keys{}) { // these would override the credentials
 		for _, name := range []string{
 			"profile", "access_key_id_file", "secret_access_key_file", "session_token_file",
 		} {

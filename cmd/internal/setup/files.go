@@ -39,12 +39,6 @@ const (
 	passwordName  = "etcd-password"        //nolint:gosec // a name
 )
 
-// Keys are those of an S3 account.
-type Keys struct{ ID, Secret string }
-
-// String hides the keys from logs and error messages.
-func (Keys) String() string { return "(S3 keys)" }
-
 // Answers are what a person has said, or what was found. An empty field leaves the configuration unchanged.
 type Answers struct {
 	Store            string
@@ -52,7 +46,7 @@ type Answers struct {
 	SSE, KMSKey      string
 	PathStyle        *bool
 	StoreCA          []byte // as PEM
-	Keys             Keys
+	Keys             config.S3Keys
 	// Azure is nil for another kind of store.
 	Azure *AzureLogin
 	// Proxy is the result of [Machine.ShareProxy]. Without it, the units use none.
@@ -175,7 +169,7 @@ func etcdFiles(t host.ClientTLS) [][2]string {
 }
 
 func credentials(a Answers) (files []File) {
-	if a.Keys != (Keys{}) {
+	if a.Keys != (config.S3Keys{}) {
 		files = append(files, Secret(path.Join(credentialsDir, accessKeyName), []byte(a.Keys.ID+"\n")),
 			Secret(path.Join(credentialsDir, secretKeyName), []byte(a.Keys.Secret+"\n")))
 	}

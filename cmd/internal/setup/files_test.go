@@ -97,7 +97,8 @@ func TestNothingIsDeleted(t *testing.T) {
 	m := Machine{Root: t.TempDir(), Now: time.Now()}
 	for _, secret := range []string{"one", "two", "three"} {
 		files, err := Files(Answers{
-			Store: "s3://b", Keys: Keys{"id", secret}, TLS: host.ClientTLS{CA: "/" + secret}, LinkTLS: true,
+			Store: "s3://b", Keys: config.S3Keys{ID: "id", Secret: secret},
+			TLS: host.ClientTLS{CA: "/" + secret}, LinkTLS: true,
 		}, nil)
 		must(t, err)
 		for i := range files {
@@ -111,7 +112,7 @@ func TestNothingIsDeleted(t *testing.T) {
 		}
 	}
 	must(t, m.Apply(m.Undo()))
-	if text, _ := m.Config(); text != nil || m.Undo() != nil || m.StoredKeys() != (Keys{}) {
+	if text, _ := m.Config(); text != nil || m.Undo() != nil || m.StoredKeys() != (config.S3Keys{}) {
 		t.Error("files are still in use")
 	}
 	kept, _ := filepath.Glob(m.realPath(credentialsDir + "/" + secretKeyName + "*"))

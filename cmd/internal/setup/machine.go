@@ -59,15 +59,15 @@ func (m Machine) Config() ([]byte, error) {
 }
 
 // StoredKeys returns the daemon's S3 keys; none unless it has both.
-func (m Machine) StoredKeys() Keys {
+func (m Machine) StoredKeys() config.S3Keys {
 	read := func(name string) string {
 		text, _ := rootdir.ReadNamed(m.realPath(path.Join(credentialsDir, name)), maxFile)
 		return strings.TrimSpace(string(text))
 	}
-	if k := (Keys{read(accessKeyName), read(secretKeyName)}); k.ID != "" && k.Secret != "" {
+	if k := (config.S3Keys{ID: read(accessKeyName), Secret: read(secretKeyName)}); k.ID != "" && k.Secret != "" {
 		return k
 	}
-	return Keys{}
+	return config.S3Keys{}
 }
 
 // EarlierKey returns a copy of root's own signing key for a daemon that has none. The backups that root took

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"etcd-steward/cmd/internal/config"
 )
 
 // A keyRole is what a named value of a file with keys is.
@@ -58,10 +60,10 @@ func (v keyValues) add(name, value string) {
 
 // ParseKeys reads the access key ID and the secret key: as two words, or under their names in settings, a
 // table or JSON. No error repeats the text.
-func ParseKeys(text string) (Keys, error) {
+func ParseKeys(text string) (config.S3Keys, error) {
 	text = strings.TrimSpace(codeFence.ReplaceAllString(text, ""))
 	if controlSign.MatchString(text) {
-		return Keys{}, errors.New("the file has control characters, such as a terminal's colours")
+		return config.S3Keys{}, errors.New("the file has control characters, such as a terminal's colours")
 	}
 	values := keyValues{}
 	var words []string
@@ -69,21 +71,21 @@ func ParseKeys(text string) (Keys, error) {
 	case json.Valid([]byte(text)):
 		values.readJSON(text)
 	case strings.HasPrefix(text, "{"):
-		return Keys{}, errors.New("invalid JSON")
+		return config.S3Keys{}, errors.New("invalid JSON")
 	case !values.readTable(text):
 		words = values.readSettings(text)
 	}
 	switch {
 	case len(values[sessionToken]) > 0:
-		return Keys{}, errors.New("these keys are temporary: backups would stop when they expire")
+		return config.S3Keys{}, errors.New("these keys are temporary: backups would stop when they expire")
 	case len(values) == 0 && len(words) == 2 && plainID.MatchString(words[0]):
-		return Keys{ID: words[0], Secret: words[1]}, nil
+		return config.S3Keys{ID: words[0], Secret: words[1]}, nil
 	case len(values) == 0:
-		return Keys{}, errors.New("want the key ID and the secret key on two lines, AWS's CSV or MinIO's JSON")
+		return config.S3Keys{}, errors.New("want the key ID and the secret key on two lines, AWS's CSV or MinIO's JSON")
 	case len(values[keyID]) != 1 || len(values[secretKey]) != 1:
-		return Keys{}, errors.New("want one AWS_ACCESS_KEY_ID and one AWS_SECRET_ACCESS_KEY")
+		return config.S3Keys{}, errors.New("want one AWS_ACCESS_KEY_ID and one AWS_SECRET_ACCESS_KEY")
 	}
-	return Keys{ID: values[keyID][0], Secret: values[secretKey][0]}, nil
+	return config.S3Keys{ID: values[keyID][0], Secret: values[secretKey][0]}, nil
 }
 
 func (v keyValues) readJSON(text string) {

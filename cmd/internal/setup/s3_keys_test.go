@@ -3,6 +3,8 @@ package setup
 import (
 	"strings"
 	"testing"
+
+	"etcd-steward/cmd/internal/config"
 )
 
 func TestParseKeys(t *testing.T) {
@@ -27,7 +29,7 @@ func TestParseKeys(t *testing.T) {
 		`{"AccessKey": {"UserName": "b", "AccessKeyId": "id", "SecretAccessKey": "se/cret==", "SessionToken": ""}}`,
 	} {
 		got, err := ParseKeys(text)
-		if err != nil || got != (Keys{ID: "id", Secret: "se/cret=="}) {
+		if err != nil || got != (config.S3Keys{ID: "id", Secret: "se/cret=="}) {
 			t.Errorf("%q: got %q and %q, %v", text, got.ID, got.Secret, err)
 		}
 	}

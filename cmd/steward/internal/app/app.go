@@ -8,6 +8,9 @@ import (
 	"syscall"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/members"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/healthcmd"
@@ -16,8 +19,6 @@ import (
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovercmd"
-	"etcd-steward/cmd/steward/internal/recovercmd/heal"
-	"etcd-steward/cmd/steward/internal/recovercmd/pod"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/cmd/steward/internal/tlscmd"
@@ -29,14 +30,14 @@ import (
 
 // Options are what a test can replace.
 type Options struct {
-	command.Env
+	session.Env
 	// Kinds are further kinds of plan.
-	Kinds []plancmd.Kind
+	Kinds []plans.Kind
 }
 
 // Defaults returns the options of the real program.
 func Defaults() Options {
-	return Options{Env: command.Env{
+	return Options{Env: session.Env{
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Sources: config.Options{Path: config.DefaultPath},
 	}}
@@ -51,8 +52,8 @@ func Run(o Options, args []string) fail.Code {
 
 // Tree returns all commands, for one run.
 func Tree(o Options) *command.Tree {
-	kinds := append([]plancmd.Kind{
-		membercmd.ChangeKind(),
+	kinds := append([]plans.Kind{
+		members.Kind{},
 		membercmd.UpgradeKind(),
 		tlscmd.Kind(),
 		restorecmd.Kind(),
@@ -60,11 +61,11 @@ func Tree(o Options) *command.Tree {
 	root := rootCommand(slices.Concat(
 		forTask("for everyday use",
 			setupcmd.Setup(), healthcmd.Health(), backupcmd.Backup(),
-			recovercmd.Command(o.runStep), restorecmd.Command(), kubecmd.Command()),
+			recovercmd.Command(), restorecmd.Command(), kubecmd.Command()),
 		forTask("to read backups, and to rehearse a restore",
 			keyscmd.Command(), restorecmd.Drill(), backupcmd.Identity()),
 		forTask("to maintain the cluster",
-			membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
+			membercmd.Command(recovercmd.Heal(), recovercmd.Start()),
 			tlscmd.Command(), plancmd.Command(kinds...), backupcmd.Pause(),
 			membercmd.Defrag(), membercmd.Compact(), membercmd.Alarm(), membercmd.Nospace()),
 		forTask("to investigate",
@@ -72,18 +73,8 @@ func Tree(o Options) *command.Tree {
 	)...)
 	root.Commands = append(root.Commands, completionCommand(), completeCommand(o), manCommand(o))
 	root.Commands = append(root.Commands, restorecmd.Children()...)
-	root.Commands = append(root.Commands, recovercmd.Agent(o.runStep))
+	root.Commands = append(root.Commands, recovercmd.Agent())
 	return command.NewTree(root, o.Env)
-}
-
-// runStep executes a command line as a step of another command, whose tree is in use.
-func (o Options) runStep(ctx context.Context, env command.Env, args []string) error {
-	o.Env = env
-	c, err := Tree(o).Parse(args...)
-	if err != nil {
-		return err
-	}
-	return c.Execute(ctx)
 }
 
 // firstSteps is what the program prints without a command.

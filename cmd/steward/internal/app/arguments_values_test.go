@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
@@ -72,7 +73,7 @@ func TestEmptyValues(t *testing.T) {
 	}
 	tree := Tree(Options{})
 	for _, c := range tree.Root.All()[1:] {
-		harmless := c.Changes == command.ChangesNothing || slices.Contains(preserving, c.Path())
+		harmless := c.Changes == session.ChangesNothing || slices.Contains(preserving, c.Path())
 		_, valued := spellings(c.Accepted())
 		for _, flag := range valued {
 			want := "refused"

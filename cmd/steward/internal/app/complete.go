@@ -12,8 +12,9 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -127,16 +128,16 @@ func (l *typedLine) argumentValues(ctx context.Context) (values []string) {
 // lookUp runs names as a command of its own, with the line's shared flags. It returns the plain
 // names, and nothing after an error or after completeTimeout.
 func (l *typedLine) lookUp(ctx context.Context, uses command.Groups,
-	names func(context.Context, *command.Session) ([]string, error),
+	names func(context.Context, *command.Call) ([]string, error),
 ) []string {
 	var found []string
 	tree := command.NewTree(&command.Spec{
 		Uses: uses,
-		Run: func(ctx context.Context, s *command.Session) (err error) {
+		Run: func(ctx context.Context, s *command.Call) (err error) {
 			found, err = names(ctx, s)
 			return err
 		},
-	}, command.Env{Sources: l.sources})
+	}, session.Env{Sources: l.sources})
 	args := slices.Concat(l.global, []string{"--timeout=" + completeTimeout.String()})
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
@@ -154,7 +155,7 @@ func (l *typedLine) lookUp(ctx context.Context, uses command.Groups,
 }
 
 // backupNames returns the IDs of the backups, newest first.
-func backupNames(ctx context.Context, s *command.Session) (ids []string, err error) {
+func backupNames(ctx context.Context, s *command.Call) (ids []string, err error) {
 	r, err := s.Repository(ctx)
 	if err != nil {
 		return nil, err
@@ -170,7 +171,7 @@ func backupNames(ctx context.Context, s *command.Session) (ids []string, err err
 }
 
 // memberNames returns the names of the members, and the IDs of those without a plain name.
-func memberNames(ctx context.Context, s *command.Session) (names []string, err error) {
+func memberNames(ctx context.Context, s *command.Call) (names []string, err error) {
 	access, err := s.ReadAccess()
 	if err != nil {
 		return nil, err
@@ -189,8 +190,8 @@ func memberNames(ctx context.Context, s *command.Session) (names []string, err e
 }
 
 // planNames returns the IDs of the plans, the open one first.
-func planNames(ctx context.Context, s *command.Session) (ids []string, err error) {
-	all, err := plancmd.Find(ctx, s)
+func planNames(ctx context.Context, s *command.Call) (ids []string, err error) {
+	all, err := plans.Find(ctx, s.Session)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 )
 
@@ -64,7 +64,7 @@ func TestOtherToolsLines(t *testing.T) {
 		"--store snapshots backup lst": "backup list",
 	} {
 		var stdout, stderr strings.Builder
-		tree := Tree(Options{Env: command.Env{Stdout: &stdout, Stderr: &stderr}})
+		tree := Tree(Options{Env: session.Env{Stdout: &stdout, Stderr: &stderr}})
 		code := tree.Run(t.Context(), strings.Fields(typed)...)
 		_, advice, _ := strings.Cut(stderr.String(), "\nhint: ")
 		if code != fail.Usage || stdout.Len() > 0 || !strings.Contains(advice, "steward "+want) ||

@@ -9,7 +9,7 @@ import (
 	"mvdan.cc/sh/v3/expand"
 	"mvdan.cc/sh/v3/syntax"
 
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
 )
@@ -17,7 +17,7 @@ import (
 func outputOf(t *testing.T, line string) string {
 	t.Helper()
 	var out strings.Builder
-	tree := Tree(Options{Env: command.Env{Stdout: &out, Stderr: &out}})
+	tree := Tree(Options{Env: session.Env{Stdout: &out, Stderr: &out}})
 	if code := tree.Run(t.Context(), strings.Fields(line)...); code != fail.OK {
 		t.Fatalf("%s: exit %d: %s", line, code, &out)
 	}

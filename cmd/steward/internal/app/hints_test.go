@@ -33,7 +33,7 @@ func TestHintsOfTheModule(t *testing.T) {
 		switch callee {
 		case "fail.New", "fail.Hint", "fail.Refused":
 			advice = literalText(args[len(args)-1])
-		case "command.Wanting":
+		case "session.Wanting":
 			advice = literalText(args[0])
 		case "hint.F":
 			for _, m := range bracedCommand.FindAllStringSubmatch(literalText(args[0]), -1) {

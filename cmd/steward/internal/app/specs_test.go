@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 )
 
@@ -24,12 +25,12 @@ func TestAuditAndTrust(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", what, diff)
 		}
 	}
-	check("caretakers", func(c *command.Spec) bool { return c.Trust == command.Caretaker },
+	check("caretakers", func(c *command.Spec) bool { return c.Trust == session.Caretaker },
 		"backup copy, backup prune, backup verify")
-	check("audited unless refused", func(c *command.Spec) bool { return c.Changes == command.ChangesBackups },
+	check("audited unless refused", func(c *command.Spec) bool { return c.Changes == session.ChangesBackups },
 		`backup compact, backup create, backup keep, backup kit, backup prune, backup release,
 		backup trust add, backup trust adopt, backup trust revoke`)
-	check("audited", func(c *command.Spec) bool { return c.Changes == command.ChangesSystem },
+	check("audited", func(c *command.Spec) bool { return c.Changes == session.ChangesSystem },
 		`alarm disarm, compact, defrag, keys apply, kube apply, member add, member enable-auth, member heal,
 		member join, member move-leader, member promote, member remove, member replace, member start,
 		member update, member upgrade plan, member upgrade run,
@@ -51,7 +52,7 @@ func TestSpecsAreComplete(t *testing.T) {
 		if c.Run != nil && c.Uses == 0 {
 			t.Errorf("%s reads the configuration, but uses no shared flags", c.Path())
 		}
-		if c.Uses&command.Asking != 0 && c.Changes == command.ChangesNothing {
+		if c.Uses&command.Asking != 0 && c.Changes == session.ChangesNothing {
 			t.Errorf("%s asks for confirmation, but is not audited", c.Path())
 		}
 	}

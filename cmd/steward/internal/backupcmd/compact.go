@@ -7,8 +7,9 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -32,13 +33,13 @@ alarms and members are those of the older snapshot: the change log has none of t
 		},
 		Flags:   o.point.MomentFlags(),
 		Uses:    command.Reading | command.Sealing | command.Spool | command.DryRun,
-		Changes: command.ChangesBackups, Preserves: true,
+		Changes: session.ChangesBackups, Preserves: true,
 		Run: o.run,
 	}
 }
 
-func (o *compactOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
+func (o *compactOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err
@@ -61,20 +62,20 @@ func (o *compactOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // prepare checks the encryption before it uses the network.
-func (o *compactOptions) prepare(ctx context.Context, s *command.Session) (
+func (o *compactOptions) prepare(ctx context.Context, s *command.Call) (
 	job backup.CompactOptions, err error,
 ) {
 	job = backup.CompactOptions{
-		Unencrypted: s.Config.Encryption.None, DryRun: s.Flags.DryRun, Host: command.Hostname(),
+		Unencrypted: s.Config.Encryption.None, DryRun: s.Flags.DryRun, Host: session.Hostname(),
 	}
-	if job.Point, err = o.point.Point(s.Call); err != nil {
+	if job.Point, err = o.point.Point(s); err != nil {
 		return job, err
 	}
 	if job.Recipients, err = s.Config.Recipients(); err != nil {
 		return job, err
 	}
-	q := source.Request{Use: source.Extending, Point: job.Point, Flags: &o.point}
-	from, err := source.View(ctx, s, &q)
+	q := source.Request{Use: source.Extending, Point: job.Point, IsNamed: o.point.IsNamed()}
+	from, err := source.View(ctx, s.Session, &q)
 	job.Repo, job.Point, job.Identities, job.Scratch = from.Repo, q.Point, from.Identities, from.Scratch
 	return job, err
 }

@@ -9,8 +9,9 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -41,13 +42,13 @@ docs/backup/copies.md.`,
 		},
 		Flags: append(o.to.flags(), command.Bool(&o.all, "all", "copy every backup (the default without IDs)")),
 		Uses:  command.Store | command.Azure | command.Signatures,
-		Trust: command.Caretaker,
+		Trust: session.Caretaker,
 		Run:   o.run,
 	}
 }
 
-func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
+func (o *copyOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
 	job := backup.CopyOptions{IDs: command.BackupIDs(s.Arguments)}
 	switch {
 	case o.to.url == "":
@@ -56,7 +57,7 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 		return s.Usage("IDs and --all are mutually exclusive")
 	}
 	if slices.Contains(job.IDs, point.Newest) {
-		if _, err := source.ChooseStore(ctx, s, source.Request{Use: source.Examining}); err != nil {
+		if _, err := source.ChooseStore(ctx, s.Session, source.Request{Use: source.Examining}); err != nil {
 			return err
 		}
 	}
@@ -83,10 +84,10 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 	case out.OK:
 		return nil
 	case out.Failed+out.Changes.Failed == 0 && len(out.DocumentProblems) > 0:
-		return command.Wanting(hint.F("put it back from the bucket's versions or another copy; otherwise move "+
+		return session.Wanting(hint.F("put it back from the bucket's versions or another copy; otherwise move "+
 			"it out of the store, and run `{steward backup create}`"), "%s was not copied", out.DocumentProblems[0].Key)
 	}
-	return command.Wanting(hint.F("for details: {steward backup verify --all}"), "%s and %s were not copied",
+	return session.Wanting(hint.F("for details: {steward backup verify --all}"), "%s and %s were not copied",
 		term.Counted(out.Failed, "backup", "backups"), logSegments(out.Changes.Failed))
 }
 

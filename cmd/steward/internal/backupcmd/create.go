@@ -17,11 +17,11 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/backups"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
@@ -30,7 +30,7 @@ import (
 
 type createOptions struct {
 	local, adopt bool
-	file         fromfile.Options
+	file         source.File
 	dir          string
 	failOnBreak  bool
 	keep         keepOptions
@@ -66,20 +66,20 @@ own dates. A file whose date is a guess stays until you release it. It exits wit
 				"accept this cluster's data after a break in history, or a --from-file of other members"),
 			command.Bool(&o.failOnBreak, "fail-on-break", "store the backup, but exit with 3 after a break in history"),
 			command.String(&o.dir, "from-dir", "import the old snapshots below this `DIR`"),
-		}, append(o.keep.flags("keep"), o.file.Flags()...)...),
-		Uses:    command.Store | command.Azure | command.Etcd | command.Sealing | command.Spool,
-		Changes: command.ChangesBackups, Preserves: true,
+		}, append(o.keep.flags("keep"), command.FileFlags(&o.file)...)...),
+		Uses:      command.Store | command.Azure | command.Etcd | command.Sealing | command.Spool,
+		Operation: backups.TakeOperation, Preserves: true,
 		Run: o.run,
 	}
 }
 
-func (o *createOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
-	if err := cmp.Or(o.checkFlags(s.Call), o.keep.check(s.Call)); err != nil {
+func (o *createOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
+	if err := cmp.Or(o.checkFlags(s), o.keep.check(s)); err != nil {
 		return err
 	}
 	begun := time.Now()
-	if s.Given(&s.Flags.Store) && setup.CreateLocal(s.Config.Store) {
+	if s.IsSet(session.Store) && setup.CreateLocal(s.Config.Store) {
 		s.Note("created %s; it is lost with this machine, so keep a copy elsewhere", s.Config.Store)
 	}
 	if err := o.checkNeeds(s); err != nil {
@@ -96,9 +96,6 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	if o.adopt && o.file.Name == "" {
-		acceptFounding(s, m)
-	}
 	var kept retention.Keep
 	if o.keep.length > 0 {
 		r, err := s.IntactRepository(ctx)
@@ -113,7 +110,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if o.setAside != "" {
 		defer s.Alert("the file does not count as a backup: %s; only --id %s selects it", o.setAside, m.ID)
 	} else if !o.afterBreak && !timeline.IsImport(m) {
-		defer command.NoteHowToRestore(s, m)
+		defer session.NoteHowToRestore(s.Session, m)
 	}
 	err = s.Answer(m, func(p *term.Page) {
 		p.Line("%s  revision %d, %s, %s stored as %s, %s, in %s", m.ID, m.Database.Revision,
@@ -124,22 +121,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		}
 	})
 	if err == nil && o.failOnBreak && (o.afterBreak || timeline.IsVariant(m)) {
-		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
+		return session.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
 	}
 	return err
-}
-
-// acceptFounding keeps the acceptance on this master too, where it also holds while the store is down.
-func acceptFounding(s *command.Session, adopted *object.Manifest) {
-	m := s.Machine()
-	e, err := m.Named(s.EtcdName())
-	if err != nil || e == nil {
-		return
-	}
-	id, err := m.Whose(e)
-	if err == nil && id.Cluster == uint64(adopted.Timeline.Cluster) {
-		_ = examiner.FoundingOf(m, e).Accept(s.StateDir()) // only root can; others have the store's record
-	}
 }
 
 func (o *createOptions) checkFlags(c *command.Call) error {
@@ -147,7 +131,7 @@ func (o *createOptions) checkFlags(c *command.Call) error {
 	case o.failOnBreak && o.file.Name != "":
 		return c.Usage("--fail-on-break cannot be combined with --from-file")
 	case !c.Given(&o.dir):
-		return o.file.Check(c)
+		return o.file.Check(c.Session)
 	case o.dir == "":
 		return c.Usage("--from-dir is empty")
 	}
@@ -159,38 +143,20 @@ func (o *createOptions) checkFlags(c *command.Call) error {
 	return nil
 }
 
-// Create takes a backup as `steward backup create` does without flags of its own, and prints no result.
-func Create(ctx context.Context, s *command.Session) (*object.Manifest, error) {
-	command.BoundMemory()
-	return new(createOptions).takeSnapshot(ctx, s)
+func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Call) (*object.Manifest, error) {
+	taken, err := backups.Take(ctx, s.Session, backups.TakeOptions{Local: o.local, Adopt: o.adopt, MustCheck: o.failOnBreak})
+	o.afterBreak = taken.AfterBreak
+	return taken.Manifest, err
 }
 
-func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*object.Manifest, error) {
-	job, err := s.CreateOptions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	job.Adopt, job.Progress = o.adopt, s.Bars.Update
-	job.Cluster.Local = job.Cluster.Local || o.local
-	m, err := backup.Create(ctx, job)
-	if err != nil {
-		return nil, err
-	}
-	AddKit(ctx, s, job.Repo)
-	if o.afterBreak, err = source.WarnOfBreaks(ctx, s, job.Repo); err != nil && o.failOnBreak {
-		return nil, fmt.Errorf("backup %s is stored, but not checked for a break in history: %w", m.ID, err)
-	}
-	return m, nil
-}
-
-func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*object.Manifest, error) {
-	f, err := o.file.Open(ctx, s)
+func (o *createOptions) importFile(ctx context.Context, s *command.Call) (*object.Manifest, error) {
+	f, err := o.file.Open(ctx, s.Session)
 	if err != nil {
 		return nil, foreign.Wanting(err)
 	}
 	defer f.Close()
 	s.Note("importing %s", f)
-	return command.ImportFile(ctx, s, backup.ImportOptions{
+	return session.ImportFile(ctx, s.Session, backup.ImportOptions{
 		File: f.DB, Adopt: o.adopt, SetAside: func(why string) { o.setAside = why },
 	})
 }
@@ -204,7 +170,7 @@ type backupNeeds struct {
 
 // checkNeeds names everything that is missing at once, without using the network or changing anything.
 // The exit code is that of the first problem.
-func (o *createOptions) checkNeeds(s *command.Session) error {
+func (o *createOptions) checkNeeds(s *command.Call) error {
 	var n backupNeeds
 	n.checkRecipients(s)
 	n.checkStore(s)
@@ -221,16 +187,16 @@ func (o *createOptions) checkNeeds(s *command.Session) error {
 	}
 	err := fail.New(fail.ExitCode(n.problems[0]), errors.Join(n.problems...), "")
 	again := hint.F("%s %s", s.Again(), hint.Join(" ", n.flags...))
-	return command.HintWithExample(err, hints, append(n.before, again)...)
+	return session.HintWithExample(err, hints, append(n.before, again)...)
 }
 
-func (n *backupNeeds) checkRecipients(s *command.Session) {
+func (n *backupNeeds) checkRecipients(s *command.Call) {
 	if e := s.Config.Encryption; e.None || len(e.Recipients) > 0 || e.RecipientsFile != "" {
 		return
 	}
-	key := hint.Plain(command.OwnRecipient(cmp.Or(append(s.IdentityFiles(), command.ExampleIdentity)...)))
+	key := hint.Plain(session.OwnRecipient(cmp.Or(append(s.IdentityFiles(), session.ExampleIdentity)...)))
 	if key.IsZero() {
-		file := command.UnusedName(command.ExampleIdentity)
+		file := session.UnusedName(session.ExampleIdentity)
 		n.before = append(n.before, hint.F("{steward identity new %s}", file))
 		key = hint.F(`"$({grep -o %s %s})"`, "age1.*", file)
 	}
@@ -238,22 +204,22 @@ func (n *backupNeeds) checkRecipients(s *command.Session) {
 	n.problems, n.flags = append(n.problems, err), append(n.flags, hint.F("--recipient %s", key))
 }
 
-func (n *backupNeeds) checkStore(s *command.Session) {
+func (n *backupNeeds) checkStore(s *command.Call) {
 	if s.Config.Store == "" {
 		_, err := s.Config.StoreConfig()
-		n.problems, n.flags = append(n.problems, err), append(n.flags, hint.Plain("--store "+command.ExampleStore))
-		n.before = append(n.before, command.MkdirHint(command.ExampleStore))
+		n.problems, n.flags = append(n.problems, err), append(n.flags, hint.Plain("--store "+session.ExampleStore))
+		n.before = append(n.before, session.MkdirHint(session.ExampleStore))
 	} else if dir := missingStoreDir(s.Config.Store); dir != "" {
 		n.problems = append(n.problems, fail.Hint(fmt.Errorf("directory %s does not exist", dir),
 			"mount the store's disk, or create the directory"))
-		n.before = append(n.before, command.MkdirHint(dir))
+		n.before = append(n.before, session.MkdirHint(dir))
 	}
 }
 
 // checkDirectories finds what a user without a writable home lacks.
-func (n *backupNeeds) checkDirectories(s *command.Session) {
+func (n *backupNeeds) checkDirectories(s *command.Call) {
 	err := rootdir.CheckCreatable(s.Config.Trust.KeyFile)
-	if err != nil && !s.Given(&s.Flags.SigningKeyFile) {
+	if err != nil && !s.IsSet(session.SigningKeyFile) {
 		n.problems = append(n.problems, fail.Hint(fmt.Errorf("no directory for the signing key: %w", err),
 			"set --signing-key-file (trust.key_file) to a file that later commands can use again"))
 		n.flags = append(n.flags, hint.Plain("--signing-key-file signing-key"))
@@ -262,7 +228,7 @@ func (n *backupNeeds) checkDirectories(s *command.Session) {
 	if err != nil || s.Given(&s.Flags.SpoolDir) || rootdir.CheckWritable(cl.Snapshot.Spool) == nil {
 		return
 	}
-	dir, err := command.UserSpoolDir()
+	dir, err := session.UserSpoolDir()
 	if err == nil {
 		err = fail.Hint(rootdir.CheckWritable(dir), "set --spool-dir to a directory for temporary files")
 	}
@@ -281,7 +247,7 @@ func missingStoreDir(url string) string {
 }
 
 // assumedEndpoints returns etcd's endpoints if they are only a default, and otherwise "".
-func assumedEndpoints(s *command.Session) string {
+func assumedEndpoints(s *command.Call) string {
 	all := s.Config.Effective()
 	i := slices.IndexFunc(all, func(f config.Setting) bool {
 		return f.Field == "clusters[0].endpoints" && f.From == "default"

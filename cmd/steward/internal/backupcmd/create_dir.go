@@ -19,8 +19,9 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -37,20 +38,20 @@ const (
 
 // A dirImport is one run of `backup create --from-dir`.
 type dirImport struct {
-	session  *command.Session
+	session  *command.Call
 	job      backup.ImportOptions
 	archive  *timeline.Archive
 	skipHash bool
 	listed   time.Time
 }
 
-func (o *createOptions) importDirectory(ctx context.Context, s *command.Session) error {
+func (o *createOptions) importDirectory(ctx context.Context, s *command.Call) error {
 	files, err := crondir.List(ctx, o.dir)
 	if err != nil {
 		return err
 	}
 	d := &dirImport{session: s, skipHash: o.file.SkipHashCheck, listed: time.Now()}
-	if err := command.PrepareImport(ctx, s, &d.job); err != nil {
+	if err := session.PrepareImport(ctx, s.Session, &d.job); err != nil {
 		return err
 	}
 	held, release, err := holdImport(ctx, d.job.Repo)
@@ -73,7 +74,7 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 			return err
 		}
 		r.entry = f
-		report.add(s.Call, r)
+		report.add(s, r)
 	}
 	report.excuseMembers()
 	guesses := report.markGuesses(d.archive)
@@ -86,7 +87,7 @@ func (o *createOptions) importDirectory(ctx context.Context, s *command.Session)
 // holdImport keeps a second import out, which would overwrite the dates that this one notes.
 func holdImport(ctx context.Context, r *repo.Repo) (held context.Context, release func(), _ error) {
 	l, outcome, err := coord.TakeLease(ctx, r.Store(), importLease,
-		coord.LeaseClaim{Holder: command.Hostname(), Tick: time.Now(), TTL: importLeaseTTL})
+		coord.LeaseClaim{Holder: session.Hostname(), Tick: time.Now(), TTL: importLeaseTTL})
 	switch {
 	case errors.Is(err, store.Unsupported): // a store without conditional writes has no leases
 		return ctx, func() {}, nil
@@ -119,7 +120,7 @@ func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport
 	if f.Err != nil {
 		return d.judgeFailure(ctx, f, f.Err)
 	}
-	opened, err := (&fromfile.Options{Name: f.Path, SkipHashCheck: d.skipHash}).Open(ctx, d.session)
+	opened, err := (&source.File{Name: f.Path, SkipHashCheck: d.skipHash}).Open(ctx, d.session.Session)
 	if err != nil {
 		return d.judgeFailure(ctx, f, err)
 	}
@@ -278,7 +279,7 @@ func (d *dirReport) with(results ...fileResult) []fileReport {
 }
 
 // conclude prints the result, and returns an error if a snapshot is missing from the store.
-func (d *dirReport) conclude(s *command.Session, hasBackups bool) error {
+func (d *dirReport) conclude(s *command.Call, hasBackups bool) error {
 	if err := s.Answer(d, d.print); err != nil {
 		return err
 	}
@@ -288,10 +289,10 @@ func (d *dirReport) conclude(s *command.Session, hasBackups bool) error {
 	}
 	switch {
 	case len(failed) > 0:
-		return command.Wanting(failed[0].advice.Or(hint.Plain("fix or remove the file, and repeat the command")),
+		return session.Wanting(failed[0].advice.Or(hint.Plain("fix or remove the file, and repeat the command")),
 			"%s not imported", term.Counted(len(failed), "file was", "files were"))
 	case len(stored) == 0:
-		return command.Wanting("check the path; links are not followed", "no snapshot found in %s", d.Directory)
+		return session.Wanting("check the path; links are not followed", "no snapshot found in %s", d.Directory)
 	}
 	return nil
 }
@@ -301,7 +302,7 @@ func (d *dirReport) print(p *term.Page) {
 	if n := len(d.with(fileKnown)); n > 0 {
 		fields = append(fields, "Skipped", term.Counted(n, "file", "files")+" that the store already has")
 	}
-	fields = append(fields, command.RepeatedFields("Ignored", describeByReason(d.with(fileIgnored)))...)
+	fields = append(fields, term.RepeatedFields("Ignored", describeByReason(d.with(fileIgnored)))...)
 	var failures []string
 	for _, r := range d.with(fileFailed) {
 		if strings.Contains(r.Reason, r.File) {
@@ -310,7 +311,7 @@ func (d *dirReport) print(p *term.Page) {
 			failures = append(failures, r.File+": "+r.Reason)
 		}
 	}
-	fields = append(fields, command.RepeatedFields("FAILED", failures)...)
+	fields = append(fields, term.RepeatedFields("FAILED", failures)...)
 	stored := d.with(fileImported, fileKnown)
 	dated := slices.DeleteFunc(slices.Clone(stored), func(r fileReport) bool { return r.IsGuess })
 	if len(dated) > 0 {
@@ -323,7 +324,7 @@ func (d *dirReport) print(p *term.Page) {
 	}
 	if guessed := d.undated(); len(guessed) > 0 {
 		lines := append(describeByReason(guessed), keptUntilReleased)
-		fields = append(fields, command.RepeatedFields("Undated", lines)...)
+		fields = append(fields, term.RepeatedFields("Undated", lines)...)
 	}
 	if len(stored) > 0 {
 		fields = append(fields, "Restore", "only with --id; the default restore point is unchanged")

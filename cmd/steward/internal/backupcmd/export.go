@@ -12,9 +12,10 @@ import (
 	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/operation/restores"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/restorecmd"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -55,13 +56,13 @@ snapshot. The restores of k3s, RKE2, k0s and Talos do not bump the revision, so 
 	}
 }
 
-func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
+func (o *exportOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
 	o.point.ID = s.Arg(0)
 	if o.point.ID == "" && !s.Given(&o.point.Revision, &o.point.Time, &o.point.Timeline) {
 		return s.Usage("missing argument: ID|newest, --to-revision or --to-time")
 	}
-	at, err := o.point.Point(s.Call)
+	at, err := o.point.Point(s)
 	if err != nil {
 		return err
 	}
@@ -88,8 +89,8 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	ctx, segments := repo.WithSegmentCache(ctx, foreign.TempDir())
 	defer segments.Close()
-	q := source.Request{Use: source.Restoring, Point: at, Flags: &o.point}
-	from, err := source.View(ctx, s, &q)
+	q := source.Request{Use: source.Restoring, Point: at, IsNamed: o.point.IsNamed()}
+	from, err := source.View(ctx, s.Session, &q)
 	if err != nil {
 		return err
 	}
@@ -100,12 +101,12 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	restorecmd.WarnOfExport(ctx, s, from, q.Point, out.File)
+	restores.WarnOfExport(ctx, s.Session, from, q.Point, out.File)
 	return reportExport(s, out)
 }
 
 // requestedBump returns nil for auto.
-func (o *exportOptions) requestedBump(s *command.Session) (*int64, error) {
+func (o *exportOptions) requestedBump(s *command.Call) (*int64, error) {
 	if o.bump == "auto" {
 		return nil, nil
 	}
@@ -116,7 +117,7 @@ func (o *exportOptions) requestedBump(s *command.Session) (*int64, error) {
 	return &n, nil
 }
 
-func reportExport(s *command.Session, out *backup.Exported) error {
+func reportExport(s *command.Call, out *backup.Exported) error {
 	s.NotePoint("", out.Point)
 	if out.Rebuilt != nil {
 		for _, line := range out.Rebuilt.Lines(out.Point) {
@@ -146,7 +147,7 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 }
 
 // noteRestoreSteps says how the distribution of this machine restores an export.
-func noteRestoreSteps(s *command.Session, owner *host.Distribution, out *backup.Exported) {
+func noteRestoreSteps(s *command.Call, owner *host.Distribution, out *backup.Exported) {
 	if out.NewRevision == 0 {
 		s.Warn("without --bump-revision auto, clients that keep running can miss changes after a restore")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/backup/coord"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
@@ -28,7 +29,7 @@ func identityNewCommand() *command.Spec {
 		Name:    "new",
 		Summary: "create the key that decrypts backups",
 		Args:    "[FILE]",
-		Help: `Writes a secret key, the identity, to FILE (default: ` + command.ExampleIdentity + `) in
+		Help: `Writes a secret key, the identity, to FILE (default: ` + session.ExampleIdentity + `) in
 the format of age-keygen. Only you can read the file, and an existing one is never replaced. Prints
 the public key, the recipient, which is all that taking backups needs.`,
 		Examples: []string{
@@ -46,7 +47,7 @@ type createdIdentity struct {
 }
 
 func identityNew(_ context.Context, c *command.Call) error {
-	name := cmp.Or(c.Arg(0), command.ExampleIdentity)
+	name := cmp.Or(c.Arg(0), session.ExampleIdentity)
 	switch {
 	case name == "-":
 		return c.Usage("an identity is written only to a file, not to standard output")
@@ -78,7 +79,7 @@ func identityNew(_ context.Context, c *command.Call) error {
 		return nil
 	}
 	c.Note("no backup can be restored without it: keep a copy away from etcd and the store")
-	command.NoteCommands(c, "to take an encrypted backup", firstBackupCommands(c, cfg, out.Recipient)...)
+	session.NoteCommands(c.Session, "to take an encrypted backup", firstBackupCommands(c, cfg, out.Recipient)...)
 	return nil
 }
 
@@ -89,8 +90,8 @@ func writeIdentity(file string, id *age.X25519Identity) error {
 			time.Now().Format(time.RFC3339), id.Recipient(), id), 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		advice := hint.F("name a new file: {steward identity new %s}", command.UnusedName(file))
-		if key := command.OwnRecipient(file); key != "" {
+		advice := hint.F("name a new file: {steward identity new %s}", session.UnusedName(file))
+		if key := session.OwnRecipient(file); key != "" {
 			advice = hint.F("use it with --recipient %s, or %s", key, advice)
 		}
 		return fail.Refused(fmt.Errorf("%s already exists", file), advice)
@@ -105,12 +106,12 @@ func writeIdentity(file string, id *age.X25519Identity) error {
 func firstBackupCommands(c *command.Call, cfg *config.Config, recipient string) (commands []hint.Text) {
 	var args []string
 	if cfg != nil {
-		c.Configured = &command.Session{Call: c, Config: cfg}
+		c.Config = cfg
 		if cfg.Store == "" {
-			commands = append(commands, command.MkdirHint(command.ExampleStore))
-			args = []string{"--store", command.ExampleStore}
+			commands = append(commands, session.MkdirHint(session.ExampleStore))
+			args = []string{"--store", session.ExampleStore}
 		} else if dir := missingStoreDir(cfg.Store); dir != "" {
-			commands = append(commands, command.MkdirHint(dir))
+			commands = append(commands, session.MkdirHint(dir))
 		}
 	}
 	return append(commands, hint.F("{steward backup create %s %s --recipient %s}", c.RepeatAll(), args, recipient))
@@ -131,7 +132,7 @@ that in the repository. "steward health" reminds you after 90 days.`,
 	}
 }
 
-func identityCheck(ctx context.Context, s *command.Session) error {
+func identityCheck(ctx context.Context, s *command.Call) error {
 	s.Config.Encryption.IdentityFile = "" // it would be lost with this machine
 	ids, err := s.IdentitiesOrAsk(ctx)
 	if err != nil {
@@ -148,12 +149,12 @@ func identityCheck(ctx context.Context, s *command.Session) error {
 	if !m.Object.Encrypted() {
 		return s.Usage("the newest backup, %s, is not encrypted: it needs no identity", m.ID)
 	}
-	check := coord.IdentityCheck{At: time.Now().UTC(), Host: command.Hostname(), Snapshot: m.ID}
+	check := coord.IdentityCheck{At: time.Now().UTC(), Host: session.Hostname(), Snapshot: m.ID}
 	if err := r.Marks().PutIdentityCheck(ctx, check); err != nil {
 		return fail.Hint(fmt.Errorf("the identity opens backup %s, but that is not recorded: %w", m.ID, err),
 			"allow writing to coordination/identities/ (the role restore of docs/reference/security.md)")
 	}
-	command.NoteUnpinned(s, r)
+	session.NoteUnpinned(s.Session, r)
 	return s.Answer(check, func(p *term.Page) {
 		p.Line("The identity opens the newest backup, %s (%s old).", m.ID, term.Age(time.Since(m.ID.Time())))
 	})

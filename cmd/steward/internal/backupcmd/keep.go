@@ -15,6 +15,8 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -37,7 +39,7 @@ func keepCommand() *command.Spec {
 		Examples: []string{`steward backup keep newest --for 90d --note "before 1.35"`},
 		Flags:    o.flags("for"),
 		Uses:     command.Store,
-		Changes:  command.ChangesBackups,
+		Changes:  session.ChangesBackups,
 		Run:      o.run,
 	}
 }
@@ -51,7 +53,7 @@ func releaseCommand() *command.Spec {
 		Details:  `An imported file whose date is a guess stays until you release it. See docs/start/from-cron.md.`,
 		Examples: []string{"steward backup release 01K3ABCDEFGHJKMNPQRSTVWXYZ"},
 		Uses:     command.Store,
-		Changes:  command.ChangesBackups,
+		Changes:  session.ChangesBackups,
 		Run:      release,
 	}
 }
@@ -86,11 +88,11 @@ func (o *keepOptions) check(c *command.Call) (err error) {
 	return nil
 }
 
-func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
+func (o *keepOptions) run(ctx context.Context, s *command.Call) error {
 	if o.typed == "" {
 		return s.Usage("--for is needed, as in --for 90d")
 	}
-	if err := o.check(s.Call); err != nil {
+	if err := o.check(s); err != nil {
 		return err
 	}
 	r, d, err := describeNamed(ctx, s)
@@ -105,7 +107,7 @@ func (o *keepOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // put keeps a backup, and returns the keep that is then in force, which may be an earlier and longer one.
-func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo, m *object.Manifest) (
+func (o *keepOptions) put(ctx context.Context, s *command.Call, r *repo.Repo, m *object.Manifest) (
 	retention.Keep, error,
 ) {
 	id, now := m.ID, time.Now()
@@ -125,13 +127,13 @@ func (o *keepOptions) put(ctx context.Context, s *command.Session, r *repo.Repo,
 	return kept[i], nil
 }
 
-func release(ctx context.Context, s *command.Session) error {
+func release(ctx context.Context, s *command.Call) error {
 	r, err := s.IntactRepository(ctx)
 	if err != nil {
 		return err
 	}
 	// A whole ID needs no manifest, so that the keep of a lost backup can be released too.
-	id := command.BackupID(s.Arg(0))
+	id := source.BackupID(s.Arg(0))
 	if has, _ := retention.ListKeeps(ctx, r.Documents(), id); len(has) == 0 || has[0].ID != id {
 		_, d, err := describeNamed(ctx, s)
 		if err != nil {
@@ -166,7 +168,7 @@ func release(ctx context.Context, s *command.Session) error {
 }
 
 // releaseGuess reports whether a backup is a file whose date is a guess, and lets the next prune remove it.
-func releaseGuess(ctx context.Context, s *command.Session, r *repo.Repo, id object.SnapshotID) (bool, error) {
+func releaseGuess(ctx context.Context, s *command.Call, r *repo.Repo, id object.SnapshotID) (bool, error) {
 	guessed, err := timeline.GuessedFiles(ctx, r)
 	if err != nil || !slices.Contains(guessed, id) {
 		return false, err
@@ -186,7 +188,7 @@ func keptLine(p *term.Page, k retention.Keep) {
 }
 
 // listKept returns the kept backups that the store has, and warns of the others.
-func listKept(ctx context.Context, s *command.Session, r *repo.Repo, c *repo.Catalog,
+func listKept(ctx context.Context, s *command.Call, r *repo.Repo, c *repo.Catalog,
 ) ([]retention.Keep, error) {
 	kept, err := retention.KeepsInForce(ctx, r.Documents(), time.Now())
 	return slices.DeleteFunc(kept, func(k retention.Keep) bool {

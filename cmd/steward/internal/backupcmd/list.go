@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -56,7 +57,7 @@ findings of "steward health" about the backups follow.`,
 	}
 }
 
-func (o *listOptions) run(ctx context.Context, s *command.Session) error {
+func (o *listOptions) run(ctx context.Context, s *command.Call) error {
 	last := o.last
 	switch {
 	case o.all && s.Given(&o.last):
@@ -73,7 +74,7 @@ func (o *listOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // backupList lists a store without copies.
-func backupList(ctx context.Context, s *command.Session, last int) error {
+func backupList(ctx context.Context, s *command.Call, last int) error {
 	r, err := s.Repository(ctx)
 	if err != nil {
 		return err
@@ -82,7 +83,7 @@ func backupList(ctx context.Context, s *command.Session, last int) error {
 	if err != nil {
 		return err
 	}
-	here := command.StandbyStatus(s)
+	here := session.StandbyStatus(s.Session)
 	if err := s.Answer(struct {
 		*backup.Listing
 		Standby  *health.Standby  `json:"standby,omitempty"`
@@ -101,7 +102,7 @@ func backupList(ctx context.Context, s *command.Session, last int) error {
 	}); err != nil {
 		return err
 	}
-	noteUnlisted(s.Call, l)
+	noteUnlisted(s, l)
 	return nothingToRestore(l, j.archive)
 }
 
@@ -111,19 +112,19 @@ func nothingToRestore(l *backup.Listing, archive *archiveListing) error {
 	case l.Older > 0 || slices.ContainsFunc(l.Backups, verify.Backup.Good):
 		return nil
 	case slices.ContainsFunc(l.Backups, func(b verify.Backup) bool { return b.Unreadable }):
-		return command.Wanting(damage.UnreadableHint(), "none of the backups in %s can be read now", l.Store)
+		return session.Wanting(damage.UnreadableHint(), "none of the backups in %s can be read now", l.Store)
 	case len(l.Backups) > 0:
-		return command.Wanting(hint.F("for details: {steward backup verify --all}"),
+		return session.Wanting(hint.F("for details: {steward backup verify --all}"),
 			"none of the backups in %s is good", l.Store)
 	case archive != nil:
-		return command.Wanting(hint.F("take a backup now: {steward backup create}"),
+		return session.Wanting(hint.F("take a backup now: {steward backup create}"),
 			"%s has only imported files, and no default restore point", l.Store)
 	case l.ClusterID == "" && l.Objects == 0:
-		return command.Wanting(
+		return session.Wanting(
 			hint.F("check --store and --cluster ({steward config show}), or take the first backup: {steward backup create}"),
 			"nothing to restore from in %s", l.Store)
 	}
-	return command.Wanting(hint.F("take a backup now: {steward backup create}"),
+	return session.Wanting(hint.F("take a backup now: {steward backup create}"),
 		"nothing to restore from in %s", l.Store)
 }
 
@@ -255,18 +256,18 @@ func noteLoose(c *command.Call, unfinished, missing []verify.Loose, strange []st
 
 // listMerged is backup list for a store with copies. A store that cannot be listed is a warning, as long as
 // another one can.
-func listMerged(ctx context.Context, s *command.Session, last int) error {
-	names := command.StoreNames(s)
+func listMerged(ctx context.Context, s *command.Call, last int) error {
+	names := session.StoreNames(s.Session)
 	all, errs := make([]backup.Listed, len(names)), make([]error, len(names))
-	sessions := make([]*command.Session, len(names))
+	sessions := make([]*session.Session, len(names))
 	for i, name := range names {
-		all[i].Name, sessions[i] = name, command.InStore(s, name)
+		all[i].Name, sessions[i] = name, session.InStore(s.Session, name)
 	}
 	var j judgement
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() {
-			r, err := command.ReachRepository(ctx, sessions[i])
+			r, err := session.ReachRepository(ctx, sessions[i])
 			if err == nil && name == copies.First {
 				all[i].Listing, j, err = listJudged(ctx, s, r, last)
 			} else if err == nil {
@@ -291,14 +292,14 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 		}{m, j.findings, j.archive, j.kept}, func(p *term.Page) {
 			mergedPage(p, m, j.history, time.Now())
 			command.DrillsLine(p, m.Drills, time.Now())
-			command.StandbyLine(p, command.StandbyStatus(s), time.Now())
+			command.StandbyLine(p, session.StandbyStatus(s.Session), time.Now())
 			keptTable(p, j.kept)
 			archiveTable(p, j.archive)
 			printListFindings(p, j.findings)
 		}); err != nil {
 			return err
 		}
-		noteUnlisted(s.Call, &m.Listing)
+		noteUnlisted(s, &m.Listing)
 	}
 	for i, l := range all {
 		if l.Error != "" {

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 )
@@ -24,7 +25,7 @@ type judgement struct {
 }
 
 // listJudged lists the last backups of a repository, with the findings that `health` has about them.
-func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int) (
+func listJudged(ctx context.Context, s *command.Call, r *repo.Repo, last int) (
 	_ *backup.Listing, j judgement, _ error,
 ) {
 	v, err := repo.OpenView(ctx, r, last)
@@ -49,7 +50,7 @@ func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int)
 	}
 	f, err := k.Read(ctx, r, c, l)
 	if err != nil { // the list is still worth showing
-		f.Backup = health.Backup{Configured: true, Err: err, Hint: command.HintFor(err)}
+		f.Backup = health.Backup{Configured: true, Err: err, Hint: session.HintFor(err)}
 	} else if s.Config.Path() != "" {
 		k.AddDaemon(&f.Backup, status.Ask(ctx, s.Config.Listen))
 	}

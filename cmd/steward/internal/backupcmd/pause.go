@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/coord"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -36,15 +37,15 @@ that was due runs after the pause.`,
 			command.Bool(&o.end, "end", "end the pause now"),
 		},
 		Uses:    command.Store,
-		Changes: command.ChangesSystem, Preserves: true,
+		Changes: session.ChangesSystem, Preserves: true,
 		OnlyShows: o.onlyShows,
 		Run:       o.run,
 	}
 }
 
-func (o *pauseOptions) onlyShows(c *command.Call) bool { return !c.Given(&o.length) && !o.end }
+func (o *pauseOptions) onlyShows() bool { return o.length == 0 && !o.end }
 
-func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
+func (o *pauseOptions) run(ctx context.Context, s *command.Call) error {
 	begins, reason := s.Given(&o.length), strings.TrimSpace(strings.Join(s.Arguments, " "))
 	switch {
 	case begins && o.end:
@@ -63,9 +64,9 @@ func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
 		return fail.New(fail.Failed, fmt.Errorf("%s holds no backups of this cluster", r.Store()),
 			hint.F("check the store and the cluster's name: {steward config show}"))
 	}
-	if !o.onlyShows(s.Call) {
+	if !o.onlyShows() {
 		now := time.Now()
-		p := coord.Pause{Host: command.Hostname(), At: now, Until: now.Add(o.length), Reason: reason}
+		p := coord.Pause{Host: session.Hostname(), At: now, Until: now.Add(o.length), Reason: reason}
 		err := r.Marks().PutPause(ctx, p)
 		if errors.Is(err, coord.ErrNotAHost) {
 			return fail.Refused(err, hint.F("run it as root on a master that is in: {steward backup trust list}"))
@@ -78,7 +79,7 @@ func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	return printPause(s.Call, p)
+	return printPause(s, p)
 }
 
 func printPause(c *command.Call, p coord.Pause) error {

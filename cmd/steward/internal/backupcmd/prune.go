@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -59,8 +60,8 @@ prune is finished by the next one.`,
 			command.Bool(&o.alone, "alone", "promise that nothing else prunes a store without locks; prune.host still applies"),
 		},
 		Uses:    command.Store | command.Asking | command.Signatures | command.DryRun,
-		Changes: command.ChangesBackups,
-		Trust:   command.Caretaker,
+		Changes: session.ChangesBackups,
+		Trust:   session.Caretaker,
 		Run:     o.run,
 	}
 }
@@ -71,7 +72,7 @@ func (o *pruneOptions) retentionFlag(name string, rule pruning.Rule, usage strin
 	return command.String(o.rules[rule], name, usage).Sets("cluster.retention." + string(rule))
 }
 
-func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
+func (o *pruneOptions) run(ctx context.Context, s *command.Call) error {
 	if s.Flags.S3OldestVersions { // a hidden backup would count as one that is kept
 		return s.Usage("--s3-oldest-versions is for reading, not for pruning")
 	}
@@ -117,10 +118,10 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 	})
 }
 
-func (o *pruneOptions) prepare(ctx context.Context, s *command.Session) (backup.PruneOptions, error) {
+func (o *pruneOptions) prepare(ctx context.Context, s *command.Call) (backup.PruneOptions, error) {
 	job := backup.PruneOptions{
 		DryRun: s.Flags.DryRun, AllowLarge: o.allowLarge,
-		AllowUnverified: strings.TrimSpace(o.allowUnverified), Host: command.Hostname(),
+		AllowUnverified: strings.TrimSpace(o.allowUnverified), Host: session.Hostname(),
 	}
 	if s.Given(&o.allowUnverified) && job.AllowUnverified == "" {
 		return job, s.Usage("--allow-unverified needs a reason")
@@ -134,7 +135,7 @@ func (o *pruneOptions) prepare(ctx context.Context, s *command.Session) (backup.
 		return job, err
 	}
 	if _, ok := job.Repo.Identity(); !ok {
-		return job, command.Wanting(hint.F("check --store and --cluster: {steward config show}"),
+		return job, session.Wanting(hint.F("check --store and --cluster: {steward config show}"),
 			"no repository in %s", job.Repo.Store())
 	}
 	if !job.DryRun && (!o.alone || cl.Prune.Host != "") {

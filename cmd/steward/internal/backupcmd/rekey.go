@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/backup/rekey"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -35,7 +36,7 @@ backups. This machine signs the new objects: pin its key before you use them.`,
 	}
 }
 
-func (o *rekeyOptions) run(ctx context.Context, s *command.Session) (err error) {
+func (o *rekeyOptions) run(ctx context.Context, s *command.Call) (err error) {
 	if o.to.url == "" {
 		return s.Usage("missing flag: --to URL (stored objects are never changed, so rekey writes new ones)")
 	}
@@ -64,15 +65,15 @@ func (o *rekeyOptions) run(ctx context.Context, s *command.Session) (err error) 
 		return err
 	}
 	if n := len(out.Problems); n > 0 {
-		return command.Wanting(hint.Parse(out.Hint).Or(hint.F("for details: {steward backup verify --all}")),
+		return session.Wanting(hint.Parse(out.Hint).Or(hint.F("for details: {steward backup verify --all}")),
 			"%s not rekeyed: keep the old repository", term.Counted(n, "object was", "objects were"))
 	}
-	s.Note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: command.Hostname(), Key: out.Signer})
+	s.Note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: session.Hostname(), Key: out.Signer})
 	s.Note("pin all masters there too: with any pin, the backups of unpinned hosts are ignored")
 	s.Note("then verify the new repository with only the new identity: see docs/backup/copies.md")
 	s.Warn("an old identity still decrypts every object whose old header its holder has seen")
 	if n := out.Ignored; n > 0 { // a former master's backups look the same as forged ones
-		return command.Wanting(
+		return session.Wanting(
 			"pin every host that was ever a master (docs/reference/security.md), and repeat the command",
 			"left out %s that no trusted host has signed: keep the old repository unless that is intended",
 			term.Counted(n, "object", "objects"))

@@ -14,8 +14,8 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -35,9 +35,9 @@ func showCommand() *command.Spec {
 }
 
 // describeNamed reads the backup that the command's argument names.
-func describeNamed(ctx context.Context, s *command.Session) (*repo.Repo, *backup.Description, error) {
-	q := source.Request{Use: source.Examining, Point: point.Point{ID: command.BackupID(s.Arg(0))}}
-	src, err := source.Choose(ctx, s, q)
+func describeNamed(ctx context.Context, s *command.Call) (*repo.Repo, *backup.Description, error) {
+	q := source.Request{Use: source.Examining, Point: point.Point{ID: source.BackupID(s.Arg(0))}}
+	src, err := source.Choose(ctx, s.Session, q)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -45,7 +45,7 @@ func describeNamed(ctx context.Context, s *command.Session) (*repo.Repo, *backup
 	return src.Repo, d, err
 }
 
-func backupShow(ctx context.Context, s *command.Session) error {
+func backupShow(ctx context.Context, s *command.Call) error {
 	r, d, err := describeNamed(ctx, s)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func storedObject(d *backup.Description) []string {
 		"Stored", fmt.Sprintf("%s (%d bytes) in %d blocks", term.Bytes(o.Size), o.Size, len(o.Blocks)),
 		"Object", d.Data.Store + "/" + o.Key,
 		"Object SHA-256", o.SHA256.String(),
-	}, command.RepeatedFields("Encrypted to", readers)...)
+	}, term.RepeatedFields("Encrypted to", readers)...)
 	locked := d.Manifest.RetainUntil
 	if locked.IsZero() {
 		locked = d.Data.LockedUntil

@@ -25,7 +25,7 @@ func (t *targetStore) flags() []*command.Flag {
 
 // settings returns those of the target, and of the store in use. A URL gets the latter unless another server
 // is named.
-func (t *targetStore) settings(s *command.Session) (sc, source store.Config, err error) {
+func (t *targetStore) settings(s *command.Call) (sc, source store.Config, err error) {
 	if source, err = s.Config.StoreConfig(); err != nil {
 		return sc, source, err
 	}
@@ -69,7 +69,7 @@ func (t *targetStore) settings(s *command.Session) (sc, source store.Config, err
 }
 
 // openRepository opens the cluster's repository in the target.
-func (t *targetStore) openRepository(ctx context.Context, s *command.Session, from *repo.Repo) (
+func (t *targetStore) openRepository(ctx context.Context, s *command.Call, from *repo.Repo) (
 	*repo.Repo, error,
 ) {
 	sc, source, err := t.settings(s)

@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/user"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/coord"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/backups"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
@@ -35,31 +34,15 @@ another, and "disputed" if an unverified revocation names it.`,
 	}
 }
 
-// signers are the hosts and operators that have signed an object in a repository, or are allowed to.
-type signers struct {
-	*command.Session
-	repo *repo.Repo
-	all  []backup.Signer
-}
-
-func openSigners(ctx context.Context, s *command.Session) (*signers, error) {
-	r, err := s.Repository(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all, err := backup.Signers(ctx, r)
-	return &signers{s, r, all}, err
-}
-
-func trustList(ctx context.Context, s *command.Session) error {
-	known, err := openSigners(ctx, s)
+func trustList(ctx context.Context, s *command.Call) error {
+	known, err := backups.OpenSigners(ctx, s.Session)
 	if err != nil {
 		return err
 	}
-	all := known.all
-	defer known.adviseOnUnverified()
-	joined, _ := coord.RosterHosts(ctx, known.repo.Documents()) // they only choose a label
-	earlier := setup.SortHosts(ctx, known.repo, joined).Earlier
+	all := known.All
+	defer known.AdviseOnUnverified()
+	joined, _ := coord.RosterHosts(ctx, known.Repo.Documents()) // they only choose a label
+	earlier := setup.SortHosts(ctx, known.Repo, joined).Earlier
 	if err := s.Answer(all, func(p *term.Page) {
 		t := term.NewTable("host", "key", "signs", "state")
 		for _, signer := range all {
@@ -76,18 +59,6 @@ func trustList(ctx context.Context, s *command.Session) error {
 		s.Note("%s", hint.F("{steward backup trust add %s}", all[i].Host))
 	}
 	return nil
-}
-
-func (s *signers) adviseOnUnverified() {
-	p := s.repo.Trust()
-	all := p.Unverified()
-	if s.warnOfUnverified(); len(all) == 0 || s.JSON() {
-		return
-	}
-	if i := slices.IndexFunc(all, func(u trust.Unverified) bool { return !u.IsUnread() }); i >= 0 {
-		s.Note("if a colleague wrote that, %s: %s", withAuthority(p), all[i].Confirmation())
-	}
-	s.Note("if it is false: %s", hint.F("{steward backup trust revoke --dismiss}"))
 }
 
 func signsWhat(s backup.Signer) string {
@@ -137,7 +108,7 @@ trust.operators.`,
 			replaceListFlag(&o.replaceList),
 		},
 		Uses:    command.Store | command.Asking,
-		Changes: command.ChangesBackups, Preserves: true,
+		Changes: session.ChangesBackups, Preserves: true,
 		Run: o.run,
 	}
 }
@@ -146,12 +117,12 @@ func replaceListFlag(v *bool) *command.Flag {
 	return command.Bool(v, "replace-list", "ignore newer lists that unknown operators have signed")
 }
 
-func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
+func (o *trustAddOptions) run(ctx context.Context, s *command.Call) error {
 	a := s.Arguments
 	if err := trust.ValidateHost(a[0]); err != nil {
 		return s.Usage("%v", err)
 	}
-	known, err := openSigners(ctx, s)
+	known, err := backups.OpenSigners(ctx, s.Session)
 	if err != nil {
 		return err
 	}
@@ -160,19 +131,19 @@ func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
 		if pin.Key, err = trust.ParseKey(a[1]); err != nil {
 			return s.Usage("%v", err)
 		}
-	} else if pin.Key, err = known.hostKey(ctx, pin.Host); err != nil {
+	} else if pin.Key, err = hostKey(ctx, known, pin.Host); err != nil {
 		return err
 	}
 	roles := trust.Host
 	if o.verifier {
 		roles = trust.Verifier
 	}
-	key, err := known.operatorKey()
+	key, err := known.OperatorKey()
 	if err != nil {
 		return err
 	}
 	done := "nothing to change"
-	lists := known.repo.Signers()
+	lists := known.Repo.Signers()
 	err = lists.Change(ctx, key, o.replaceList, func(list *trust.AllowedSigners) (bool, error) {
 		changed, err := list.Allow(pin, roles, time.Now())
 		if changed {
@@ -186,16 +157,16 @@ func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if err == nil {
 		s.Note("%s", done)
-		known.noteUnpinned(key)
+		known.NoteUnpinned(key)
 	}
 	return err
 }
 
 // hostKey returns the trusted key of a host, or the unknown one that signed its backups if a person confirms
 // it.
-func (s *signers) hostKey(ctx context.Context, host string) (trust.Key, error) {
+func hostKey(ctx context.Context, s *backups.Signers, host string) (trust.Key, error) {
 	var known, claimed []backup.Signer
-	for _, signer := range s.all {
+	for _, signer := range s.All {
 		switch {
 		case signer.Host != host:
 		case signer.Claimed:
@@ -222,47 +193,56 @@ func (s *signers) hostKey(ctx context.Context, host string) (trust.Key, error) {
 	return claimed[0].Key, s.Confirm(ctx, "Does `steward config show` on "+host+" print the same key?")
 }
 
-// operatorKey returns the user's operator key. It creates none on a master, where an intruder would find it.
-func (s *signers) operatorKey() (*trust.Signer, error) {
-	switch pinned := s.pinnedOperator(); {
-	case pinned != nil:
-		return pinned, nil
-	case s.repo.Trust().Ring.IsMaster():
-		return nil, fail.Refused(errors.New("an operator's key does not belong on a master"),
-			"type this on your own machine, with --config and the recovery card")
-	case s.Config.Trust.OperatorKeyFile == "":
-		return nil, fail.New(fail.Usage, errors.New("no directory for the operator key: HOME is not set"),
-			"set trust.operator_key_file in the configuration")
+func trustRevokeCommand() *command.Spec {
+	o := new(trustRevokeOptions)
+	return &command.Spec{
+		Name:      "revoke",
+		Summary:   "stop trusting a host's key",
+		Operation: backups.RevokeOperation,
+		Help: `Objects that the store received earlier still count. If the host was compromised
+before today, set --since. A revoked key cannot be trusted again. If HOST has had several
+keys, name the one to revoke.`,
+		Details: `The join code of steward setup signs the revocation, or else an operator's key that is
+pinned. Without either it is unverified: restores ask about it, and nothing else changes.`,
+		Examples: []string{
+			`steward backup trust revoke m1 --since "3 days ago"`,
+			"steward backup trust revoke --dismiss",
+		},
+		Flags: []*command.Flag{
+			command.String(&o.since, "since", "`TIME` from which the key does not count").DefaultText("now"),
+			command.String(&o.codeFile, "join-code-file", "`FILE` with the join code of steward setup"),
+			command.Bool(&o.dismiss, "dismiss", "reject all unverified revocations, on all machines"),
+			replaceListFlag(&o.ReplaceList),
+		},
+		Uses: command.Store | command.Asking,
+		Run:  o.run,
 	}
-	return trust.LoadOrCreateSigner(s.Config.Trust.OperatorKeyFile)
 }
 
-// pinnedOperator returns the user's operator key if the configuration pins it, and otherwise nil.
-func (s *signers) pinnedOperator() *trust.Signer {
-	key, err := trust.LoadSigner(s.Config.Trust.OperatorKeyFile)
-	if err != nil || !slices.Contains(s.repo.Trust().Ring.Operators(), key.Key()) {
-		return nil
-	}
-	return key
+type trustRevokeOptions struct {
+	backups.RevokeOptions
+	since, codeFile string
+	dismiss         bool
 }
 
-// noteUnpinned says how an operator's key becomes known.
-func (s *signers) noteUnpinned(key *trust.Signer) {
-	if s.pinnedOperator() != nil || s.repo.Trust().Ring.IsOwn(key.Key()) {
-		return
+func (o *trustRevokeOptions) run(ctx context.Context, s *command.Call) (err error) {
+	switch o.Host, o.Key = s.Arg(0), s.Arg(1); {
+	case o.dismiss && (o.Host != "" || s.Given(&o.since, &o.ReplaceList)):
+		return s.Usage("--dismiss takes no host, --since or --replace-list")
+	case !o.dismiss && o.Host == "":
+		return s.Usage("missing argument: HOST")
+	case s.Given(&o.since):
+		o.Since, err = command.ParseWhen(o.since, time.Now())
 	}
-	s.Note("the list is signed with your operator key; keep %s, away from the masters",
-		s.Config.Trust.OperatorKeyFile)
-	s.Note("machines accept this list once the section trust of their %s has:", config.DefaultPath)
-	s.Note("  operators: [%q]", trust.Pin{Host: operatorName(), Key: key.Key()})
-	s.Note("then save the recovery card again, since the old one does not accept the list")
-}
-
-// operatorName returns the name of the user's key.
-func operatorName() string {
-	u, err := user.Current()
-	if err != nil || trust.ValidateHost(u.Username) != nil {
-		return "operator"
+	if err == nil && s.Given(&o.codeFile) { // also if there is nothing to sign: a script must learn of a wrong path
+		o.JoinCode = new(string)
+		*o.JoinCode, err = s.ReadFile(ctx, &o.codeFile, session.MaxCodeText)
 	}
-	return u.Username
+	switch {
+	case err != nil:
+		return err
+	case o.dismiss:
+		return backups.Dismiss(ctx, s.Session, o.RevokeOptions)
+	}
+	return backups.Revoke(ctx, s.Session, o.RevokeOptions)
 }

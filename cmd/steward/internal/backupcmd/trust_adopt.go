@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -28,12 +29,12 @@ out. With an identity, encrypted segments are also decoded. Exits with 3 if an o
 because it is damaged.`,
 		Examples: []string{"steward backup trust adopt --dry-run", "steward backup trust adopt"},
 		Uses:     command.Store | command.Asking | command.Opening | command.DryRun,
-		Changes:  command.ChangesBackups, Preserves: true,
+		Changes:  session.ChangesBackups, Preserves: true,
 		Run: trustAdopt,
 	}
 }
 
-func trustAdopt(ctx context.Context, s *command.Session) error {
+func trustAdopt(ctx context.Context, s *command.Call) error {
 	ids, err := s.Identities()
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	if n := verify.CountReviewed(verify.ReviewDamaged, v.Backups, v.Segments); n > 0 {
-		return command.Wanting(hint.F("delete nothing; take a good backup now: {steward backup create}"),
+		return session.Wanting(hint.F("delete nothing; take a good backup now: {steward backup create}"),
 			"%s damaged and cannot be adopted", term.Counted(n, "object is", "objects are"))
 	}
 	if n := verify.CountReviewed(verify.ReviewUnreadable, v.Backups, v.Segments); n > 0 {
@@ -78,14 +79,14 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 }
 
 // signAdoption asks, adopts, and returns the key that has signed.
-func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *verify.Review) (
+func signAdoption(ctx context.Context, s *command.Call, p *trust.Policy, v *verify.Review) (
 	trust.Pin, error,
 ) {
 	signer, err := p.Signer()
 	if err != nil {
 		return trust.Pin{}, err
 	}
-	pin := trust.Pin{Host: command.Hostname(), Key: signer.Key()}
+	pin := trust.Pin{Host: session.Hostname(), Key: signer.Key()}
 	if p.Ring.Revoked(pin.Key) {
 		return pin, fail.Refused(errors.New("this machine's key is revoked"), "run it on a trusted master")
 	}

@@ -21,8 +21,9 @@ import (
 	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -32,7 +33,7 @@ type verifyOptions struct {
 	all, deep  bool
 	acceptLoss bool
 	last       int
-	file       fromfile.Options
+	file       source.File
 	point      command.PointOptions // only Without
 }
 
@@ -68,16 +69,16 @@ because no trusted host has signed it.`,
 				"also restore into a scratch etcd, and prove the change log by rebuilding databases"),
 			command.Bool(&o.acceptLoss, "accept-loss", "stop reporting what is now lost of the older change log"),
 			o.point.WithoutFlag(),
-		}, o.file.Flags()...),
+		}, command.FileFlags(&o.file)...),
 		Uses:  command.Reading | command.Spool,
-		Trust: command.Caretaker,
+		Trust: session.Caretaker,
 		Run:   o.run,
 	}
 }
 
-func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
-	if err := o.file.Check(s.Call, &o.all, &o.last, &o.acceptLoss, &o.point.Without); err != nil {
+func (o *verifyOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
+	if err := o.file.Check(s.Session, "all", "last", "accept-loss", "without-segment"); err != nil {
 		return err
 	}
 	if o.file.Name != "" {
@@ -99,15 +100,15 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if err := s.Answer(rep, func(p *term.Page) { verifyPage(p, rep, time.Now()) }); err != nil {
 		return err
 	}
-	noteLoose(s.Call, rep.Unfinished, rep.Missing, rep.Strange)
-	noteImplausible(s.Call, rep.Implausible, rep.ImplausibleCount)
-	noteVerified(s.Call, rep)
+	noteLoose(s, rep.Unfinished, rep.Missing, rep.Strange)
+	noteImplausible(s, rep.Implausible, rep.ImplausibleCount)
+	noteVerified(s, rep)
 	if rep.OK {
 		return nil
 	}
 	n := len(rep.Problems()) + rep.ImplausibleCount - len(rep.Implausible)
 	if n == 0 && rep.Newer != nil {
-		return command.Answered(damage.Wanting(ctx, rep.Newer))
+		return session.Answered(damage.Wanting(ctx, rep.Newer))
 	}
 	if unread := len(rep.Unreadable()); n == 0 && unread > 0 {
 		return unreadableObjects(unread, rep.Store)
@@ -121,7 +122,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if store.AbilitiesOfURL(s.Config.Store).Versions && !s.Flags.S3OldestVersions {
 		s.Note("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
 	}
-	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep, o.acceptCommand()),
+	return session.Wanting(adviseOnDamage(ctx, job.Repo, rep, o.acceptCommand()),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
 }
 
@@ -149,11 +150,11 @@ func twoHistories(rep *verify.Report, problems int) error {
 	if unfollowed {
 		advice = hint.F("%s; if etcd has the right data: {steward backup create}", advice)
 	}
-	return command.Wanting(advice, "%s; the objects in %s are not damaged", what, rep.Store)
+	return session.Wanting(advice, "%s; the objects in %s are not damaged", what, rep.Store)
 }
 
 func unreadableObjects(n int, where string) error {
-	return command.Wanting(damage.UnreadableHint(), "%s unreadable in %s, and may be intact",
+	return session.Wanting(damage.UnreadableHint(), "%s unreadable in %s, and may be intact",
 		term.Counted(n, "object is", "objects are"), where)
 }
 
@@ -211,13 +212,13 @@ func refusedBackups(rep *verify.Report) error {
 			advice = hint.F("if a release without signatures wrote them: {steward backup trust adopt}")
 		}
 	}
-	return fail.Refused(command.Answered(fmt.Errorf("%s not verified: not signed by a trusted host",
+	return fail.Refused(session.Answered(fmt.Errorf("%s not verified: not signed by a trusted host",
 		term.Counted(n, "backup was", "backups were"))), advice)
 }
 
-func (o *verifyOptions) prepare(ctx context.Context, s *command.Session) (job verify.Options, err error) {
+func (o *verifyOptions) prepare(ctx context.Context, s *command.Call) (job verify.Options, err error) {
 	job = verify.Options{
-		IDs: command.BackupIDs(s.Arguments), All: o.all, Last: o.last, Host: command.Hostname(),
+		IDs: command.BackupIDs(s.Arguments), All: o.all, Last: o.last, Host: session.Hostname(),
 		Without: strings.Join(o.point.Without, ","), OpenKits: true,
 	}
 	switch {
@@ -233,17 +234,17 @@ func (o *verifyOptions) prepare(ctx context.Context, s *command.Session) (job ve
 		return job, fail.New(fail.Usage, errors.New("--deep needs an identity to decrypt the backups"),
 			"--identity FILE")
 	}
-	job.Boot = command.DeepBoot()
+	job.Boot = session.DeepBoot()
 	return job, nil
 }
 
 // isUnencrypted reports whether backups need no identity. No setting outweighs an encrypted newest backup.
-func isUnencrypted(ctx context.Context, s *command.Session, r *repo.Repo) bool {
+func isUnencrypted(ctx context.Context, s *command.Call, r *repo.Repo) bool {
 	e := s.Config.Encryption
 	if !e.None && (len(e.Recipients) > 0 || e.RecipientsFile != "") {
 		return false
 	}
-	m, err := command.NewestManifest(ctx, r)
+	m, err := session.NewestManifest(ctx, r)
 	if err != nil {
 		return e.None
 	}
@@ -255,7 +256,7 @@ func lossesOf(log verify.ChangesVerdict) (all []timeline.Loss) {
 	for _, f := range log.Findings {
 		if !f.Unreadable {
 			all = append(all, timeline.Loss{
-				First: f.First, Last: f.Last, Host: command.Hostname(), At: time.Now().UTC(),
+				First: f.First, Last: f.Last, Host: session.Hostname(), At: time.Now().UTC(),
 			})
 		}
 	}
@@ -270,7 +271,7 @@ func hasLosses(rep *verify.Report) bool {
 
 // acceptLosses records the losses in a report, and returns the report of the next verification. It accepts
 // nothing while a plain restore depends on what is lost.
-func acceptLosses(ctx context.Context, s *command.Session, job verify.Options, rep *verify.Report,
+func acceptLosses(ctx context.Context, s *command.Call, job verify.Options, rep *verify.Report,
 ) (*verify.Report, error) {
 	if !hasLosses(rep) {
 		s.Note("the change log has no new loss to accept")

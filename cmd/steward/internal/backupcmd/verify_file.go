@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/term"
@@ -31,11 +32,11 @@ type fileVerdict struct {
 	Warnings    []string        `json:"warnings,omitempty"`
 }
 
-func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Session) error {
+func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Call) error {
 	if len(s.Arguments) > 0 {
 		return s.Usage("IDs cannot be combined with --from-file")
 	}
-	f, err := o.file.Examine(ctx, s)
+	f, err := o.file.Examine(ctx, s.Session)
 	if err != nil {
 		return foreign.Wanting(err)
 	}
@@ -78,7 +79,7 @@ func bootFile(ctx context.Context, f *foreign.File, want object.Database) error 
 	if err := cmp.Or(err, os.Symlink(target, link)); err != nil {
 		return err
 	}
-	_, err = command.DeepBoot()(ctx, link, &object.Manifest{Database: want})
+	_, err = session.DeepBoot()(ctx, link, &object.Manifest{Database: want})
 	return f.Explain(err)
 }
 

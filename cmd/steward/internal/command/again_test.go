@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/integration/forge"
 )
 
@@ -17,7 +18,7 @@ func TestAgainNamesTheMoment(t *testing.T) {
 	} {
 		var o PointOptions
 		spec := &Spec{Name: "steward", Flags: o.Flags(), RunBare: func(context.Context, *Call) error { return nil }}
-		c := forge.Must(NewTree(spec, Env{Stderr: io.Discard}).Parse("--to-time=" + typed))
+		c := forge.Must(NewTree(spec, session.Env{Stderr: io.Discard}).Parse("--to-time=" + typed))
 		want := typed
 		if at := forge.Must(o.Point(c)); isRelative {
 			want = at.Time.UTC().Format(exactTime)

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"github.com/xrash/smetrics"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -118,10 +119,10 @@ type valuedFlag struct {
 	err   error
 }
 
-// valueOf returns the value of a flag, and whether the line has the flag.
-func (l sortedLine) valueOf(f *Flag) (string, bool) {
+// valueOf returns the value of a flag with one of the names, and whether the line has such a flag.
+func (l sortedLine) valueOf(names ...string) (string, bool) {
 	isFlag := func(word string) bool {
-		return strings.HasPrefix(word, "-") && slices.Contains(f.names, input.FlagName(word))
+		return strings.HasPrefix(word, "-") && slices.Contains(names, input.FlagName(word))
 	}
 	for _, v := range l.valued {
 		if name, value, _ := strings.Cut(strings.Join(v.words, "="), "="); isFlag(name) {
@@ -133,7 +134,7 @@ func (l sortedLine) valueOf(f *Flag) (string, bool) {
 
 // dropUnset removes the flags whose empty value means that they are not set.
 func (l *sortedLine) dropUnset() {
-	harmless := l.command.Changes == ChangesNothing || l.command.Preserves
+	harmless := l.command.Changes == session.ChangesNothing || l.command.Preserves
 	for i, v := range slices.Backward(l.valued) {
 		name, value, _ := strings.Cut(strings.Join(v.words, "="), "=")
 		f := l.command.Flag(input.FlagName(name))
@@ -212,7 +213,9 @@ func (c *Call) parseFlags(words []string) error {
 		Action: func(parsed *cli.Context) error {
 			for _, f := range c.spec.accepted {
 				if parsed.IsSet(f.Name()) {
-					c.given[f] = true
+					c.record(f)
+				} else {
+					c.recordVariable(f)
 				}
 			}
 			return nil

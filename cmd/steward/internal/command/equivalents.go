@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -279,7 +280,7 @@ func (l *sortedLine) adoptHabits() error {
 		}
 	}
 	if voter := s.Flag("voter"); voter != nil {
-		if _, has := l.valueOf(voter); !has { // a learner is the default
+		if _, has := l.valueOf(voter.names...); !has { // a learner is the default
 			l.flags = slices.DeleteFunc(l.flags, func(f string) bool { return f == "--learner" || f == "--learner=true" })
 		}
 	}
@@ -297,15 +298,15 @@ func (l *sortedLine) adoptHabits() error {
 }
 
 // noteEtcdctlHabits warns of what etcdctl accepts in silence.
-func (s *Session) noteEtcdctlHabits() {
-	cl, err := s.Cluster()
-	if err != nil || s.spec.Uses&Etcd == 0 {
+func (c *Call) noteEtcdctlHabits() {
+	cl, err := c.Cluster()
+	if err != nil || c.spec.Uses&Etcd == 0 {
 		return
 	}
-	if s.Flags.CACert+s.Flags.Cert != "" && cl.TLS.CA+cl.TLS.Cert == "" {
-		s.Warn("the certificates are not used: the endpoints are plain http")
+	if c.Value(session.CACert)+c.Value(session.Cert) != "" && cl.TLS.CA+cl.TLS.Cert == "" {
+		c.Warn("the certificates are not used: the endpoints are plain http")
 	}
-	if s.Flags.User != "" && s.Flags.User != cl.Username {
-		s.Warn("other users can see the password in --user, and hints omit it; prefer ETCDCTL_USER")
+	if user := c.Value(session.User); user != "" && user != cl.Username {
+		c.Warn("other users can see the password in --user, and hints omit it; prefer ETCDCTL_USER")
 	}
 }

@@ -19,7 +19,7 @@ type Flag struct {
 	variable           Variable
 	value              flag.Value
 	empty              emptyValue
-	rare               bool
+	rare, isSetting    bool
 	field, env         string // of the configuration, and of the environment
 	groups             Groups // none for a command's own flag
 	carried            Groups // it is added to hints whose command uses one of these
@@ -199,3 +199,6 @@ func (l *list) String() string {
 	}
 	return strings.Join(*l.items, ",")
 }
+
+// Carried puts a command's own flag into the hints that name the same command.
+func (f *Flag) Carried() *Flag { return f.carriedTo(Store) }

@@ -1,16 +1,14 @@
 package command
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -23,8 +21,6 @@ type PointOptions struct {
 	Without                      []string
 	// From marks the first of two points, whose flags begin with --from.
 	From bool
-	// Chosen replaces all of these.
-	Chosen *point.Point
 }
 
 // Flags returns the flags of a restore point.
@@ -49,11 +45,11 @@ func (o *PointOptions) WithoutFlag() *Flag {
 	return List(&o.Without, "without-segment", "ignore the log's segment `KEY`; may be repeated")
 }
 
+// IsNamed is that of [source.Request].
+func (o *PointOptions) IsNamed() bool { return o.ID+o.Revision != "" }
+
 // Point checks the options, and notes what a relative time means.
 func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
-	if o.Chosen != nil {
-		return *o.Chosen, nil
-	}
 	revision, moment, timeline := "to-revision", "to-time", "timeline"
 	if o.From {
 		revision, moment, timeline = "from-revision", "from-time", "from-timeline"
@@ -65,29 +61,16 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 		return p, c.Usage("--%s and --%s are mutually exclusive", revision, moment)
 	case id != "" && at != "":
 		return p, c.Usage("a backup and --%s are mutually exclusive", moment)
-	case id != "" && BackupID(id) != point.Newest && line != "":
+	case id != "" && source.BackupID(id) != point.Newest && line != "":
 		return p, c.Usage("a backup and --%s are mutually exclusive", timeline)
-	}
-	if id != "" {
-		p.ID = BackupID(id)
 	}
 	if line != "" {
 		if p.Timeline, err = object.ParseTimeline(strings.ToLower(line)); err != nil {
 			return p, fail.New(fail.Usage, err, hint.F("{steward backup list -o wide}"))
 		}
 	}
-	toNewest := BackupID(rev) == point.Newest
-	switch {
-	case toNewest && (id == "" || p.ID == point.Newest):
-		p.ID = "" // the newest change is the default
-	case toNewest:
-		p.Revision = object.RevisionMax
-	case rev != "":
-		n, err := strconv.ParseInt(rev, 10, 64)
-		if err != nil || n < 1 {
-			return p, c.Usage(`--%s %q: want 1 or more, or "newest"`, revision, rev)
-		}
-		p.Revision = object.Revision(n)
+	if p.ID, p.Revision, err = source.ParseName(id, rev); err != nil {
+		return p, c.Usage("--%s %w", revision, err)
 	}
 	if at != "" {
 		p.Time, err = ParseWhen(at, time.Now())
@@ -95,38 +78,29 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 			c.Note("--%s %s is %s", moment, at, p.Time.UTC().Format(exactTime))
 		}
 	}
-	c.points = append(c.points, typedPoint{o, p.Time, &o.Time})
+	c.keepPoint(typedPoint{o, p.Time, &o.Time})
 	return p, err
 }
 
 // exactTime is as precise as the times of the change log.
 const exactTime = "2006-01-02T15:04:05.999Z07:00"
 
-// isRelative reports whether the typed time would mean another moment on another day.
-func (p typedPoint) isRelative() bool {
-	if p.time.IsZero() {
-		return false
-	}
+// keepPoint lets hints name the moment, if the typed time would mean another one on another day.
+func (c *Call) keepPoint(p typedPoint) {
+	c.points = append(c.points, p)
+	f := c.Line.Find(strings.TrimPrefix(c.FlagName(p.timeFlag), "--"))
 	later, err := ParseWhen(*p.timeFlag, time.Now().AddDate(0, 0, 2))
-	return err != nil || !later.Equal(p.time)
-}
-
-// BackupID returns an argument as the ID of a backup.
-func BackupID(arg string) object.SnapshotID {
-	if strings.EqualFold(arg, string(point.Newest)) || strings.EqualFold(arg, "latest") {
-		return point.Newest
+	if !p.time.IsZero() && f.Later == "" && (err != nil || !later.Equal(p.time)) {
+		f.Later = p.time.UTC().Format(exactTime)
+		c.Line = c.Line.With(f)
 	}
-	if arg != "" && !unicode.IsDigit(rune(arg[0])) { // no ID: its error quotes it as it was typed
-		return object.SnapshotID(arg)
-	}
-	return object.SnapshotID(strings.ToUpper(arg))
 }
 
 // BackupIDs is BackupID for several arguments.
 func BackupIDs(args []string) []object.SnapshotID {
 	var all []object.SnapshotID
 	for _, a := range args {
-		all = append(all, BackupID(a))
+		all = append(all, source.BackupID(a))
 	}
 	return all
 }
@@ -171,7 +145,7 @@ func (o *SpanOptions) PointsSince(c *Call, since *string) (first, last point.Poi
 	default:
 		first.Time, err = ParseWhen(*since, time.Now())
 	}
-	c.points = append(c.points, typedPoint{&o.First, first.Time, since})
+	c.keepPoint(typedPoint{&o.First, first.Time, since})
 	return first, last, err
 }
 
@@ -235,24 +209,4 @@ type typedPoint struct {
 	time  time.Time
 	// timeFlag is that of flags, or --since.
 	timeFlag *string
-}
-
-// adviseNearFiles returns this command with an imported file in place of a refused point. It returns nothing
-// for any other error. It drops --yes, since nobody has agreed to the file yet.
-func (c *Call) adviseNearFiles(err error) hint.Text {
-	near, isNear := errors.AsType[*object.NearFilesError](err)
-	if !isNear || len(c.points) == 0 {
-		return hint.Text{}
-	}
-	// A step of this command has parsed a relative time again, and then no point has the same.
-	i := slices.IndexFunc(c.points, func(p typedPoint) bool { return p.time.Equal(near.Asked) })
-	o := c.points[max(i, 0)].flags
-	return near.Advice(func(id object.SnapshotID) hint.Text {
-		selection := []string{string(id)} // without a flag for it, the backup is the argument
-		if flag := c.FlagName(&o.ID); flag != "" {
-			selection = []string{flag, string(id)}
-		}
-		return hint.F("{%s %s %s %s %s}", program, c.spec.path, c.Arguments, selection,
-			c.RepeatAll(&o.ID, &o.Time, &o.Timeline, &c.Flags.Yes))
-	})
 }

@@ -63,15 +63,6 @@ func LogVerifyReach(reach []verify.Reach, end object.Revision) string {
 	return strings.Join(verify.ReachWords(merged, end), ", ")
 }
 
-// RepeatedFields returns one field for each value, the first one with the name.
-func RepeatedFields(name string, values []string) (fields []string) {
-	for _, v := range values {
-		fields = append(fields, name, v)
-		name = ""
-	}
-	return fields
-}
-
 // DrillsLine says when a restore was last proven.
 func DrillsLine(p *term.Page, drills []coord.Drill, now time.Time) {
 	if text := drill.Describe(drills, now); text != "" {

@@ -2,11 +2,9 @@ package command
 
 import (
 	"slices"
-	"strings"
-	"time"
 
-	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
 )
 
 // Groups is a set of groups of shared flags. Every command accepts all but the optional ones, so that
@@ -38,30 +36,6 @@ const (
 	optional = Spool | State | DryRun | Restoring | Serving
 )
 
-// Shared has the values of the shared flags as they were typed. What applies, after the environment and the
-// configuration, is in Session.Config and in methods such as ClusterName, EtcdName, SpoolDir and StateDir.
-type Shared struct {
-	Config, Cluster, Etcd, Output string
-	Timeout                       time.Duration
-	Yes, DryRun, OlderUsers       bool
-	IgnoreUnverified, Deletions   bool
-	SpoolDir, StateDir            string
-
-	Store, S3Endpoint, S3Region, S3CAFile, S3Profile string
-	S3SSE, S3KMSKey                                  string
-	S3PathStyle, S3OldestVersions                    bool
-
-	Azure config.Azure
-
-	Recipients, Identities, Trust []string
-	NoEncryption                  bool
-	SigningKeyFile, AllowUnsigned string
-
-	Endpoints                             []string
-	CACert, Cert, Key, User, PasswordFile string
-	DialTimeout                           time.Duration
-}
-
 func (f *Flag) in(g Groups) *Flag {
 	f.groups = g
 	return f
@@ -85,55 +59,57 @@ func carriedIn(g Groups, flags ...*Flag) []*Flag {
 	return flags
 }
 
+// setting declares a flag whose value is read from the session's line, and so needs no variable.
+func setting[T any](declare func(*T, string, string) *Flag, of session.Setting, usage string) *Flag {
+	f := declare(new(T), of.Flag, usage).Sets(of.Field)
+	f.isSetting = true
+	return f
+}
+
 const outputUsage = "`FORMAT`: table, wide (all columns), yaml or json"
 
-func (s *Shared) flags() []*Flag {
+func sharedFlags(s *session.Flags) []*Flag {
 	return slices.Concat([]*Flag{
 		Bool(&s.DryRun, "dry-run", "show what would be done, and change nothing").in(DryRun),
-		Bool(&s.OlderUsers, AcceptUsersFlag[2:], "restore a point whose users or passwords were changed after its snapshot").
+		Bool(&s.OlderUsers, session.AcceptUsersFlag[2:], "restore a point whose users or passwords were changed after its snapshot").
 			Sets("restore.accept_older_users").in(Restoring),
-		Bool(&s.Deletions, AcceptDeletionsFlag[2:], "restore a point at which Kubernetes goes on to delete volumes").
+		Bool(&s.Deletions, session.AcceptDeletionsFlag[2:], "restore a point at which Kubernetes goes on to delete volumes").
 			in(Serving),
 		String(&s.SpoolDir, "spool-dir", "`DIR` for temporary files, with room for the database").
 			DefaultText("from the configuration").in(Spool).EmptyIsUnset(),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").
-			DefaultText(DefaultState).orEnv(stateVariable).in(State).carriedTo(State),
-		String(&s.Config, "config", "`FILE` with the configuration, or a recovery card").DefaultText(config.DefaultPath + ", if it exists").
+			DefaultText(session.DefaultState).orEnv(session.StateVariable).in(State).carriedTo(State),
+		setting(String, session.ConfigFile, "`FILE` with the configuration, or a recovery card").DefaultText(config.DefaultPath + ", if it exists").
 			orEnv("STEWARD_CONFIG").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),
-		String(&s.Cluster, "cluster", "`NAME` of the cluster in the configuration and in the store").
+		setting(String, session.Cluster, "`NAME` of the cluster in the configuration and in the store").
 			orEnv("STEWARD_CLUSTER").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),
 		String(&s.Output, "output", outputUsage).Alias("o").in(general),
 		Duration(&s.Timeout, "timeout", "give up after this `DURATION`, as in 30m; a number is in seconds").
 			DefaultText("never").in(general),
-		String(&s.Etcd, "etcd", "`NAME` of the unit or pod of this machine's etcd, if there are several").
+		setting(String, session.Etcd, "`NAME` of the unit or pod of this machine's etcd, if there are several").
 			in(Etcd | WhichEtcd).carriedTo(Etcd | WhichEtcd | Store),
 		Bool(&s.Yes, "yes", "do not ask for confirmation").Alias("y").in(Asking),
-		String(&s.Store, "store", "`URL` of the store: s3://bucket/prefix, az://container/prefix, a directory, or a copy's name").
-			Sets("store").orEnv("STEWARD_STORE").in(general).carriedTo(Store),
-		Duration(&s.DialTimeout, "dial-timeout", "`DURATION` allowed to connect to etcd [$ETCDCTL_DIAL_TIMEOUT]").
-			Sets("cluster.dial_timeout").EmptyIsUnset().in(unlisted).carriedTo(Etcd),
-	}, s.s3Flags(), s.azureFlags(), s.keyFlags(), s.etcdFlags())
+		setting(String, session.Store, "`URL` of the store: s3://bucket/prefix, az://container/prefix, a directory, or a copy's name").orEnv("STEWARD_STORE").in(general).carriedTo(Store),
+		setting(Duration, session.DialTimeout, "`DURATION` allowed to connect to etcd [$ETCDCTL_DIAL_TIMEOUT]").EmptyIsUnset().in(unlisted).carriedTo(Etcd),
+	}, s3Flags(s), azureFlags(), keyFlags(s), etcdFlags())
 }
 
-func (s *Shared) s3Flags() []*Flag {
+func s3Flags(s *session.Flags) []*Flag {
 	return carriedIn(Store,
-		String(&s.S3Endpoint, "s3-endpoint", "`URL` of an S3 server other than AWS").
-			Sets("s3.endpoint").orEnv("STEWARD_S3_ENDPOINT").EmptyIsUnset(),
-		String(&s.S3Region, "s3-region", "`REGION` of the bucket").
-			Sets("s3.region").orEnv("STEWARD_S3_REGION").MayBeEmpty(),
-		String(&s.S3CAFile, "s3-ca-file", "`FILE` with the only authorities to trust for the S3 server").
-			Sets("s3.ca_file").orEnv("STEWARD_S3_CA_FILE").MayBeEmpty(),
-		String(&s.S3Profile, "s3-profile", "`PROFILE` with the keys in the shared AWS files").
-			Sets("s3.profile").orEnv("STEWARD_S3_PROFILE").MayBeEmpty(),
-		Bool(&s.S3PathStyle, "s3-path-style", "address buckets as endpoint/bucket").Sets("s3.path_style"),
-		String(&s.S3SSE, "s3-sse", "server-side encryption `MODE`: AES256, aws:kms or aws:kms:dsse").
-			Sets("s3.sse").orEnv("STEWARD_S3_SSE").EmptyIsUnset(),
-		String(&s.S3KMSKey, "s3-kms-key", "ID, ARN or alias of the `KEY` for aws:kms").
-			Sets("s3.kms_key").orEnv("STEWARD_S3_KMS_KEY").EmptyIsUnset(),
+		setting(String, session.S3Endpoint, "`URL` of an S3 server other than AWS").orEnv("STEWARD_S3_ENDPOINT").EmptyIsUnset(),
+		setting(String, session.S3Region, "`REGION` of the bucket").orEnv("STEWARD_S3_REGION").MayBeEmpty(),
+		setting(String, session.S3CAFile, "`FILE` with the only authorities to trust for the S3 server").orEnv("STEWARD_S3_CA_FILE").MayBeEmpty(),
+		setting(String, session.S3Profile, "`PROFILE` with the keys in the shared AWS files").orEnv("STEWARD_S3_PROFILE").MayBeEmpty(),
+		setting(Bool, session.Setting{Flag: "s3-path-style", Field: "s3.path_style"},
+			"address buckets as endpoint/bucket"),
+		setting(String, session.Setting{Flag: "s3-sse", Field: "s3.sse"},
+			"server-side encryption `MODE`: AES256, aws:kms or aws:kms:dsse").orEnv("STEWARD_S3_SSE").EmptyIsUnset(),
+		setting(String, session.Setting{Flag: "s3-kms-key", Field: "s3.kms_key"},
+			"ID, ARN or alias of the `KEY` for aws:kms").orEnv("STEWARD_S3_KMS_KEY").EmptyIsUnset(),
 		Bool(&s.S3OldestVersions, "s3-oldest-versions", "read backups as they were before any overwrite or deletion"))
 }
 
-func (s *Shared) keyFlags() []*Flag {
+func keyFlags(s *session.Flags) []*Flag {
 	return []*Flag{
 		List(&s.Identities, "identity", "`FILE` with an age identity; may be repeated").
 			orEnv("STEWARD_IDENTITY").in(Opening).carriedTo(Opening),
@@ -144,74 +120,50 @@ func (s *Shared) keyFlags() []*Flag {
 			in(Signatures),
 		Bool(&s.IgnoreUnverified, "ignore-unverified", "restore despite revocations that cannot be verified").
 			in(Signatures),
-		List(&s.Recipients, "recipient", "age public `KEY` to encrypt to; may be repeated").
-			Sets("encryption.recipients").orEnv("STEWARD_RECIPIENTS").in(Sealing),
-		Bool(&s.NoEncryption, "no-encryption", "write backups that anyone with access to the store can read").
-			Sets("encryption.none").in(Sealing),
-		String(&s.SigningKeyFile, "signing-key-file", "`FILE` with this machine's signing key, created on first use").
-			Sets("trust.key_file").in(Sealing | Signatures).carriedTo(Sealing | Signatures),
+		setting(List, session.Recipients, "age public `KEY` to encrypt to; may be repeated").orEnv(session.RecipientsVariable).in(Sealing),
+		setting(Bool, session.NoEncryption, "write backups that anyone with access to the store can read").in(Sealing),
+		setting(String, session.SigningKeyFile, "`FILE` with this machine's signing key, created on first use").in(Sealing | Signatures).carriedTo(Sealing | Signatures),
 	}
 }
 
 // etcdFlags have the names of etcdctl's, whose environment variables the configuration reads itself.
-func (s *Shared) etcdFlags() []*Flag {
+func etcdFlags() []*Flag {
 	return carriedIn(Etcd,
-		List(&s.Endpoints, "endpoints", "client `URLS` of etcd, separated by commas [$ETCDCTL_ENDPOINTS]").
-			Sets("cluster.endpoints"),
-		String(&s.CACert, "cacert", "`FILE` with etcd's certificate authorities [$ETCDCTL_CACERT]").
-			Sets("cluster.tls.ca").MayBeEmpty(),
-		String(&s.Cert, "cert", "`FILE` with the client certificate [$ETCDCTL_CERT]").
-			Sets("cluster.tls.cert").MayBeEmpty(),
-		String(&s.Key, "key", "`FILE` with the client certificate's key [$ETCDCTL_KEY]").
-			Sets("cluster.tls.key").MayBeEmpty(),
-		String(&s.User, "user", "user `NAME`, with the password from --password-file [$ETCDCTL_USER, $ETCDCTL_PASSWORD]").
-			Sets("cluster.username").MayBeEmpty(),
-		String(&s.PasswordFile, "password-file", "`FILE` with the user's password").
-			Sets("cluster.password_file").MayBeEmpty())
+		setting(List, session.Endpoints, "client `URLS` of etcd, separated by commas [$ETCDCTL_ENDPOINTS]"),
+		setting(String, session.CACert, "`FILE` with etcd's certificate authorities [$ETCDCTL_CACERT]").MayBeEmpty(),
+		setting(String, session.Cert, "`FILE` with the client certificate [$ETCDCTL_CERT]").MayBeEmpty(),
+		setting(String, session.Key, "`FILE` with the client certificate's key [$ETCDCTL_KEY]").MayBeEmpty(),
+		setting(String, session.User, "user `NAME`, with the password from --password-file [$ETCDCTL_USER, $ETCDCTL_PASSWORD]").MayBeEmpty(),
+		setting(String, session.PasswordFile, "`FILE` with the user's password").MayBeEmpty())
 }
 
-// Settings returns the shared flags that override fields of the configuration.
-func (s *Shared) Settings() []Variable {
-	return Variables(slices.DeleteFunc(s.flags(), func(f *Flag) bool { return f.field == "" }))
-}
-
-func (s *Shared) azureFlags() []*Flag {
-	a := &s.Azure
+func azureFlags() []*Flag {
 	flags := carriedIn(Store,
-		String(&a.Account, "azure-account", "`NAME` of the storage account of an az:// store").
-			Sets("azure.account").orEnv("STEWARD_AZURE_ACCOUNT").EmptyIsUnset(),
-		String(&a.Endpoint, "azure-endpoint", "`URL` of the blob service, outside Azure's public cloud").
-			Sets("azure.endpoint").orEnv("STEWARD_AZURE_ENDPOINT").EmptyIsUnset(),
-		String(&a.KeyFile, "azure-key-file", "`FILE` with the account's key or connection string").
-			Sets("azure.key_file").orEnv("STEWARD_AZURE_KEY_FILE").EmptyIsUnset(),
-		String(&a.SASTokenFile, "azure-sas-token-file", "`FILE` with a SAS token or SAS URL").
-			Sets("azure.sas_token_file").orEnv("STEWARD_AZURE_SAS_TOKEN_FILE").EmptyIsUnset(),
-		String(&a.Identity, "azure-identity", "`KIND` of identity to log in with: workload or managed").
-			Sets("azure.identity").orEnv("STEWARD_AZURE_IDENTITY").EmptyIsUnset(),
-		String(&a.ClientID, "azure-client-id", "client `ID` of that identity").
-			Sets("azure.client_id").orEnv("STEWARD_AZURE_CLIENT_ID").EmptyIsUnset())
+		setting(String, session.Setting{Flag: "azure-account", Field: "azure.account"},
+			"`NAME` of the storage account of an az:// store").orEnv("STEWARD_AZURE_ACCOUNT").EmptyIsUnset(),
+		setting(String, session.Setting{Flag: "azure-endpoint", Field: "azure.endpoint"},
+			"`URL` of the blob service, outside Azure's public cloud").orEnv("STEWARD_AZURE_ENDPOINT").EmptyIsUnset(),
+		setting(String, session.AzureKeyFile, "`FILE` with the account's key or connection string").orEnv("STEWARD_AZURE_KEY_FILE").EmptyIsUnset(),
+		setting(String, session.AzureTokenFile, "`FILE` with a SAS token or SAS URL").orEnv("STEWARD_AZURE_SAS_TOKEN_FILE").EmptyIsUnset(),
+		setting(String, session.Setting{Flag: "azure-identity", Field: "azure.identity"},
+			"`KIND` of identity to log in with: workload or managed").orEnv("STEWARD_AZURE_IDENTITY").EmptyIsUnset(),
+		setting(String, session.Setting{Flag: "azure-client-id", Field: "azure.client_id"},
+			"client `ID` of that identity").orEnv("STEWARD_AZURE_CLIENT_ID").EmptyIsUnset())
 	for _, f := range flags {
 		f.in(Azure) // the pages of other commands have no room left on a screen
 	}
 	return flags
 }
 
-// checkAzureFlags refuses a flag that would be ignored. Besides the store, an argument such as that of --to
-// or --from-file can be in Azure.
-func (c *Call) checkAzureFlags(cfg *config.Config) error {
-	named := append([]string{cfg.Store}, c.Arguments...)
-	for f := range c.given {
-		named = append(named, f.value.String())
+// StandbyFlags returns --standby and --no-standby.
+func StandbyFlags(o *session.StandbyOptions) []*Flag {
+	return []*Flag{
+		Bool(&o.Use, "standby", "start from the standby's database, and trust stewardd not to have forged it"),
+		NoStandbyFlag(o),
 	}
-	inAzure := func(url string) bool { return store.AbilitiesOfURL(url).Settings == store.AzureBlock }
-	showsThem := c.spec.fullName() == "steward config show" // as a hint about a copy's destination does
-	if cfg.Store == "" || showsThem || slices.ContainsFunc(named, inAzure) {
-		return nil
-	}
-	for _, f := range c.spec.accepted {
-		if c.given[f] && strings.HasPrefix(f.field, "azure.") {
-			return c.Usage("--%s needs an az:// store, not %s", f.Name(), cfg.Store)
-		}
-	}
-	return nil
+}
+
+// NoStandbyFlag returns --no-standby.
+func NoStandbyFlag(o *session.StandbyOptions) *Flag {
+	return Bool(&o.Skip, "no-standby", "ignore the snapshot in the standby's cache")
 }

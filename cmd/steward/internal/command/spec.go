@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/platform"
 )
@@ -20,8 +20,6 @@ type Spec struct {
 	Summary string
 	// Task completes the heading "COMMANDS" above that line, as in "to investigate".
 	Task string
-	// Args names the arguments. Those in brackets may be missing, and dots let the last one be repeated.
-	Args string
 	// AnyArgs passes arguments on as they are, even blank ones: a key of etcd can be anything.
 	AnyArgs bool
 	// Usage replaces the line that follows from Name and Args.
@@ -38,52 +36,20 @@ type Spec struct {
 	// Verbatim keeps the flags of other runs out of the hints that name this command.
 	Verbatim bool
 
-	// Changes decides what the audit log gets. It never gets a dry run, or one that OnlyShows reports.
-	Changes   Effect
-	OnlyShows func(*Call) bool
+	// Operation is declared by the function that the command calls, if others call that too. The tree fills
+	// in what follows from the other fields.
+	session.Operation
 	// Preserves says that the command, whatever it Changes, deletes and overwrites no data.
 	Preserves bool
-	Trust     TrustMode
-	// Infer calls [InferEtcd] before Run.
-	Infer bool
-	// ChecksCluster is for plans that refuse the etcd of another cluster. Only they may infer an etcd for a
-	// cluster that the user has named.
-	ChecksCluster bool
-	// Configure adjusts the sources of the configuration. A file that the user names still wins.
-	Configure func(*Call, *config.Options)
 
 	// Run does the work. A command that must work without a valid configuration has RunBare instead.
-	Run     func(context.Context, *Session) error
-	RunBare func(context.Context, *Call) error
+	Run, RunBare func(context.Context, *Call) error
 	// Commands make it a group. If that has Run too, it runs when flags are given without a command.
 	Commands []*Spec
 
 	path     []string // the names below the program's
 	accepted []*Flag  // own and shared
 }
-
-// Effect is what a command may change.
-type Effect int
-
-const (
-	// ChangesNothing keeps a command out of the audit log.
-	ChangesNothing Effect = iota
-	// ChangesSystem is for a command that changes a cluster, a machine or a plan.
-	ChangesSystem
-	// ChangesBackups is audited too, but a refusal to touch a repository is not written into it.
-	ChangesBackups
-)
-
-// TrustMode says whose backups a command accepts.
-type TrustMode int
-
-const (
-	// Consumer uses the content of backups, and accepts only trusted signers.
-	Consumer TrustMode = iota
-	// Caretaker keeps backups without using their content. Until keys are pinned, it treats all alike, as
-	// stewardd does: the masters of a cluster verify, copy and prune each other's.
-	Caretaker
-)
 
 // Path returns the name of a command in a tree, as in "backup list".
 func (s *Spec) Path() string { return strings.Join(s.path, " ") }

@@ -3,76 +3,41 @@ package command
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"time"
 
-	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
 	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership/change"
 )
 
 const program = "steward"
 
-// Env is what commands get from their surroundings. The zero value reads no file and prints nothing.
-type Env struct {
-	Stdin          io.Reader
-	Stdout, Stderr io.Writer
-	// Sources of the configuration apply unless the user names others.
-	Sources config.Options
-	// Machine detects what this machine runs now. The default looks below Sources.Root.
-	Machine func() *host.Machine
-	// AuditLimit bounds the wait for a store that has answered the command. Any other store gets half of it.
-	AuditLimit time.Duration
-	// PlanHook is the Hook of the runners of plans.
-	PlanHook func(point string)
-	// Pace is zero in the real program. No flag or variable sets it.
-	Pace Pace
-	// Parent is set if the command is a step of another one.
-	Parent *Parent
-}
-
-// Pace lets the test program shorten the waits that keep a cluster safe. A zero field means the normal wait.
-type Pace struct {
-	Members  change.Pace
-	Recently time.Duration // in the place of recovery.Recently
-	Grace    time.Duration // in the place of timeline.LiveGrace, where setup asks if another cluster runs
-}
-
-const defaultAuditLimit = 2 * time.Second
-
 // Tree is the program's commands with the flags that they share. Like a Spec, it serves one run.
 type Tree struct {
-	Root   *Spec
-	env    Env
-	shared *Shared
+	Root *Spec
+	// base has the surroundings, and the variables of the shared flags.
+	base *session.Session
 	// takesValue has the names of all flags, since a flag can stand before its command. A test ensures that a
 	// name means the same everywhere.
 	takesValue map[string]bool
 }
 
 // NewTree returns the tree below root.
-func NewTree(root *Spec, env Env) *Tree {
-	env.Stdin = cmp.Or[io.Reader](env.Stdin, strings.NewReader(""))
-	env.Stdout, env.Stderr = cmp.Or(env.Stdout, io.Discard), cmp.Or(env.Stderr, io.Discard)
-	env.AuditLimit = cmp.Or(env.AuditLimit, defaultAuditLimit)
-	env.Sources.CheckEtcdLater = true // etcdctl's variables must not stop a command that needs no etcd
-	if env.Machine == nil {
-		env.Machine = func() *host.Machine { return host.Detect(cmp.Or(env.Sources.Root, "/")) }
-	}
-	t := &Tree{Root: root, env: env, shared: &Shared{Output: "table"}, takesValue: map[string]bool{}}
-	t.attach(root, nil, t.shared.flags())
+func NewTree(root *Spec, env session.Env) *Tree {
+	t := &Tree{Root: root, takesValue: map[string]bool{}}
+	env.Commands = t
+	t.base = session.New(env)
+	t.base.Flags.Output = "table"
+	t.attach(root, nil, sharedFlags(t.base.Flags))
 	return t
 }
 
 func (t *Tree) attach(s *Spec, path []string, shared []*Flag) {
-	s.path = path
+	s.path, s.Command = path, strings.Join(path, " ")
+	s.IsBare, s.NoEtcd, s.HasPlan = s.RunBare != nil, s.Uses&Etcd == 0, s.Uses&(Asking|DryRun) != 0
 	s.accepted = slices.Clone(s.Flags)
 	if len(s.Commands) == 0 || s.Run != nil || s.RunBare != nil {
 		for _, f := range shared {
@@ -108,11 +73,10 @@ func (t *Tree) Parse(args ...string) (*Call, error) {
 		return nil, err
 	}
 	l.lowerSchemes()
-	c := &Call{
-		Env: t.env, Flags: t.shared, Arguments: l.rest,
-		tree: t, spec: l.command, help: l.help, given: map[*Flag]bool{},
-	}
+	c := &Call{Session: t.base.With(nil), Arguments: l.rest, tree: t, spec: l.command, help: l.help}
+	c.Operation, c.Line.Arguments = l.command.Operation, l.rest
 	err = c.parseFlags(l.flags)
+	c.Flags.NoTimeout = c.Given(&c.Flags.Timeout) && c.Flags.Timeout == 0
 	if c.Flags.Output == "simple" { // etcdctl's default
 		c.Flags.Output = "table"
 	}
@@ -131,17 +95,15 @@ func (t *Tree) Run(ctx context.Context, args ...string) fail.Code {
 	if plaintext.LostReader(ctx, err) {
 		return fail.OutputClosed // which deserves no message
 	}
-	return explain(t.env.Stderr, err, ctx.Err() != nil)
+	return explain(t.base.Stderr, err, ctx.Err() != nil)
 }
-
-var errTimeout = errors.New("--timeout has expired")
 
 // Check returns an error for a group without a command, a wrong -o, or a wrong number of arguments.
 func (c *Call) Check() error {
 	if c.help != noHelp {
 		return nil
 	}
-	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.given) == 0 || len(c.Arguments) > 0) {
+	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.Line.Typed().Flags) == 0 || len(c.Arguments) > 0) {
 		return fail.New(fail.Usage, fmt.Errorf("`%s` needs a command", c.spec.fullName()),
 			c.tree.adviceWithin(c.spec, c.spec.path))
 	}
@@ -189,68 +151,17 @@ func (c *Call) Execute(ctx context.Context) (err error) {
 	}
 	if c.Flags.Output == "yaml" && c.spec.Uses&ObjectFormats == 0 {
 		converted := term.NewYAMLWriter(c.Stdout)
-		c.Stdout, c.convertsJSON = converted, true
+		c.Stdout, c.ConvertsJSON = converted, true
 		defer func() { err = cmp.Or(err, converted.Close()) }()
 	}
-	if !c.JSON() {
-		c.Bars = term.NewBars(c.Stderr)
-	}
-	err = errors.New("crashed") // what the audit log gets after a panic
-	defer func(started time.Time) { recordRun(ctx, c, started, err) }(time.Now())
-	c.warnings = &ledger{shown: map[string]bool{}}
-	failure := c.completeError(c.runInTime(ctx))
-	return cmp.Or(failure, c.deliverWarnings())
-}
-
-func (c *Call) runInTime(ctx context.Context) (err error) {
 	if err := c.spec.checkPlatform(); err != nil {
 		return err
 	}
-	if c.Flags.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, c.Flags.Timeout, errTimeout)
-		defer cancel()
-	}
-	if c.spec.RunBare != nil {
-		err = c.spec.RunBare(ctx, c)
-	} else {
-		err = c.inSession(ctx, c.spec.Run)
-	}
-	if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
-		return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w", c.Flags.Timeout, err),
-			"allow more time with --timeout")
-	}
-	return err
-}
-
-// inSession reads the configuration, and calls run with it.
-func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session) error) error {
-	cfg, err := c.ResolveConfig()
-	if err != nil {
-		return err
-	}
-	s := &Session{Call: c, Config: cfg}
-	if c.Parent != nil {
-		s.Links = c.Parent.Links
-	}
-	c.Configured = s
-	if c.spec.Infer || c.spec.Uses&Etcd != 0 && c.hasEndpoints() {
-		err = InferEtcd(s)
-	}
-	if err == nil && c.spec.Uses&Etcd != 0 {
-		err = AskStoreForEtcd(ctx, s)
-	}
-	if err == nil {
-		s.noteEtcdctlHabits()
-		err = refuseNewer(s.adviseVersions(run(ctx, s)))
-	}
-	s.Bars.Close(err == nil)
-	if err == nil || fail.ExitCode(err) == fail.Wanting { // else the command has given no answer
-		s.noteFootnotes()
-	}
-	s.noteIgnored()
-	if err == nil {
-		s.noteNewer()
-	}
-	return err
+	return c.advise(c.Run(ctx, func(ctx context.Context) error {
+		if c.spec.IsBare {
+			return c.spec.RunBare(ctx, c)
+		}
+		c.noteEtcdctlHabits()
+		return c.spec.Run(ctx, c)
+	}))
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/coord"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -37,7 +38,7 @@ is missing if it was killed or could not reach the store.`,
 	}
 }
 
-func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
+func (o *auditOptions) run(ctx context.Context, s *command.Call) error {
 	if o.last < 1 || o.last > auditMax {
 		return s.Usage("--last %d: want 1 to %d", o.last, auditMax)
 	}
@@ -59,7 +60,7 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("ignored %s in audit/", term.Counted(log.Strange, "foreign object", "foreign objects"))
 	}
 	if _, exists := r.Identity(); !exists && len(log.Records) == 0 {
-		return command.Wanting(hint.F("check --store and --cluster ({steward config show})"),
+		return session.Wanting(hint.F("check --store and --cluster ({steward config show})"),
 			"no repository in %s", r.Store())
 	}
 	if len(log.Records) == 0 {
@@ -67,10 +68,10 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r coord.AuditRecord) bool { return r.Problem == "" })
 	if len(bad) > 0 && !slices.ContainsFunc(bad, func(r coord.AuditRecord) bool { return !r.Unreadable }) {
-		return command.Wanting(damage.UnreadableHint(), "%s unreadable", term.Counted(len(bad), "entry is", "entries are"))
+		return session.Wanting(damage.UnreadableHint(), "%s unreadable", term.Counted(len(bad), "entry is", "entries are"))
 	}
 	if len(bad) > 0 {
-		return command.Wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/reference/security.md`,
+		return session.Wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/reference/security.md`,
 			"%s cannot be believed", term.Counted(len(bad), "entry", "entries"))
 	}
 	return nil

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/recovery/examiner"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -72,12 +74,12 @@ func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
 	case len(c.Arguments) > 0:
 		log, err = doctor.ReadFile(ctx, file, c.Stdin)
 	default:
-		log, err = diagnoseOwn(ctx, c.Machine(), c.EtcdName(), lines)
+		log, err = examiner.DiagnoseOwn(ctx, c.Machine(), c.EtcdName(), lines)
 	}
-	if err != nil && !hasFindings(log) {
+	if err != nil && !examiner.HasFindings(log) {
 		return err
 	}
-	completeSteps(c, log.Found)
+	completeSteps(c.Session, log.Found)
 	if err := c.Answer(log, func(p *term.Page) { printDiagnosis(p, log) }); err != nil {
 		return err
 	}
@@ -85,7 +87,7 @@ func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
 }
 
 // completeSteps adds the flags of this call to the commands of findings.
-func completeSteps(c *command.Call, found []doctor.Found) {
+func completeSteps(c *session.Session, found []doctor.Found) {
 	for i, f := range found {
 		found[i].Next = slices.Clone(f.Next) // the table of signatures has the original
 		for j, step := range f.Next {
@@ -93,8 +95,6 @@ func completeSteps(c *command.Call, found []doctor.Found) {
 		}
 	}
 }
-
-func hasFindings(log doctor.Log) bool { return log.Report != nil && len(log.Found) > 0 }
 
 // severalLogs has the fields of one log for their sum, since a pattern such as *.log can match one or many.
 type severalLogs struct {
@@ -117,9 +117,9 @@ func diagnoseEtcds(ctx context.Context, c *command.Call, lines int) error {
 		names = append(names, e.Name)
 	}
 	return diagnoseEach(ctx, c, names, func(name string) (doctor.Log, error) {
-		log, err := diagnoseOwn(ctx, m, name, lines)
-		if hasFindings(log) {
-			completeSteps(c.For(command.Target{Etcd: name}), log.Found)
+		log, err := examiner.DiagnoseOwn(ctx, m, name, lines)
+		if examiner.HasFindings(log) {
+			completeSteps(c.Selecting(session.Target{Etcd: name}), log.Found)
 		}
 		return log, err
 	})
@@ -136,8 +136,8 @@ func diagnoseEach(ctx context.Context, c *command.Call, names []string, read fun
 		if fail.ExitCode(err) == fail.Usage || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
-		if unread = append(unread, err); err == nil || hasFindings(log) {
-			completeSteps(c, log.Found)
+		if unread = append(unread, err); err == nil || examiner.HasFindings(log) {
+			completeSteps(c.Session, log.Found)
 			sum.Logs, sum.Found = append(sum.Logs, log), append(sum.Found, log.Found...)
 			sum.Lines += log.Lines
 			sum.Cut += log.Cut
@@ -166,7 +166,7 @@ func diagnoseEach(ctx context.Context, c *command.Call, names []string, read fun
 // doctorVerdict returns the command's result. A finding counts even if other input could not be read.
 func doctorVerdict(ctx context.Context, c *command.Call, log doctor.Log, unread ...error) error {
 	var open []doctor.Found
-	if hasFindings(log) {
+	if examiner.HasFindings(log) {
 		open = slices.DeleteFunc(slices.Clone(log.Found), func(f doctor.Found) bool { return f.Over })
 	}
 	if err := errors.Join(unread...); len(open) == 0 || err != nil && ctx.Err() != nil {
@@ -177,7 +177,7 @@ func doctorVerdict(ctx context.Context, c *command.Call, log doctor.Log, unread 
 			c.Warn("%v", err)
 		}
 	}
-	return command.Wanting(open[0].Next[0], "%s shows %s", log.Name, term.Counted(len(open), "problem", "problems"))
+	return session.Wanting(open[0].Next[0], "%s shows %s", log.Name, term.Counted(len(open), "problem", "problems"))
 }
 
 // logKinds describe logs that are not those of a current etcd.
@@ -219,7 +219,7 @@ func printDiagnosis(p *term.Page, log doctor.Log) {
 		if f.Example != "" {
 			fields = append(fields, "line", f.Example)
 		}
-		p.Fields(append(fields, command.RepeatedFields("next", f.Next)...)...)
+		p.Fields(append(fields, term.RepeatedFields("next", f.Next)...)...)
 	}
 	if log.Cut > 0 {
 		p.Line("")

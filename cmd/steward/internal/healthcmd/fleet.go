@@ -11,6 +11,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -35,16 +36,16 @@ is "unpinned" if no problem is known, but this machine has no pins with which to
 	}
 }
 
-func showFleet(ctx context.Context, s *command.Session) error {
+func showFleet(ctx context.Context, s *command.Call) error {
 	st, err := s.OpenStore(ctx)
 	if err != nil {
 		return err
 	}
 	o := checkup.FleetOptions{
-		Store: st, Trust: s.TrustPolicy, Only: s.Flags.Cluster,
+		Store: st, Trust: s.TrustPolicy, Only: s.Typed(session.Cluster),
 		Progress: func(done, total int) { s.Bars.UpdateCount("clusters", done, total) },
 	}
-	if s.Config.Path() != "" && s.GivenOrEnv(&s.Flags.Store) == "" {
+	if s.Config.Path() != "" && s.Value(session.Store) == "" {
 		o.Expected = namedClusters(s.Config)
 	}
 	rows, err := checkup.ReadFleet(ctx, o)
@@ -58,9 +59,9 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	case err != nil:
 		return err
 	case len(rows) == 0 && o.Only != "":
-		return command.Wanting("omit --cluster to see all clusters", "cluster %q not found in %s", o.Only, st)
+		return session.Wanting("omit --cluster to see all clusters", "cluster %q not found in %s", o.Only, st)
 	case len(rows) == 0:
-		return command.Wanting(hint.F("check --store ({steward config show})"), "no clusters found in %s", st)
+		return session.Wanting(hint.F("check --store ({steward config show})"), "no clusters found in %s", st)
 	case !rows[0].State.Wanting():
 		return nil
 	}
@@ -70,7 +71,7 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	}
 	isFine := func(r checkup.FleetRow) bool { return !r.State.Wanting() }
 	n := len(slices.DeleteFunc(slices.Clone(rows), isFine))
-	return command.Wanting(advice, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
+	return session.Wanting(advice, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
 		rows[0].Cluster)
 }
 

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/examiner"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -22,9 +22,6 @@ import (
 )
 
 type healthOptions struct{ watch, freshHash bool }
-
-// freshHashTimeout replaces the default of --timeout, in which members cannot hash several GB.
-const freshHashTimeout = 2 * time.Minute
 
 // Health returns `steward health`.
 func Health() *command.Spec {
@@ -47,7 +44,7 @@ clusters. Without --cluster, --etcd or --endpoints, it checks every configured c
 	}
 }
 
-func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
+func (o *healthOptions) run(ctx context.Context, s *command.Call) error {
 	switch {
 	case o.watch && s.JSON():
 		return s.Usage("--watch and -o %s are mutually exclusive", s.Flags.Output)
@@ -60,7 +57,7 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 			hint.F("without one, repeat: {steward health -o json}"))
 	}
 	if o.watch {
-		k, err := newCheckup(s)
+		k, err := examiner.NewCheckup(s.Session)
 		if err != nil {
 			return err
 		}
@@ -73,39 +70,18 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 	return all.answer(s)
 }
 
-func (o *healthOptions) examineOnce(ctx context.Context, s *command.Session, k *checkup.Checkup,
+func (o *healthOptions) examineOnce(ctx context.Context, s *session.Session, k *checkup.Checkup,
 ) (health.Input, error) {
 	var cancel context.CancelFunc
-	if o.freshHash && !s.Given(&s.Flags.Timeout) {
-		ctx, cancel = context.WithTimeout(ctx, freshHashTimeout)
+	if o.freshHash && s.Flags.Timeout == 0 && !s.Flags.NoTimeout {
+		ctx, cancel = context.WithTimeout(ctx, examiner.FreshHashTimeout)
 	} else {
 		ctx, cancel = s.SurveyContext(ctx)
 	}
 	defer cancel()
 	return k.Examine(ctx, checkup.Options{Store: true, Peers: true, Compare: probe.Options{
-		Hash: true, Harmless: !o.freshHash, HashTimeout: max(freshHashTimeout, s.Flags.Timeout),
+		Hash: true, Harmless: !o.freshHash, HashTimeout: max(examiner.FreshHashTimeout, s.Flags.Timeout),
 	}})
-}
-
-func newCheckup(s *command.Session) (*checkup.Checkup, error) {
-	k := &checkup.Checkup{
-		StateDir: s.StateDir(),
-		Config:   s.Config, Machine: s.Machine(), Hint: command.HintFor,
-		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.Silent().Repository(ctx) },
-	}
-	var err error
-	if k.Cluster, err = s.Cluster(); err != nil {
-		return nil, err
-	}
-	k.Place = command.RestorePlace(s, k.Machine)
-	own, _ := k.Machine.Named(s.EtcdName()) // without one, no log tells how the cluster began
-	if own != nil {
-		k.Own = checkup.Founder{Serves: own.Serves, Founded: examiner.FoundingOf(k.Machine, own).At}
-	}
-	if !k.Cluster.IsJanitor() {
-		k.Access, err = s.ReadAccess()
-	}
-	return k, err
 }
 
 // tally counts the causes by severity.
@@ -164,7 +140,7 @@ type backupReport struct {
 	RestoreSeconds  float64   `json:"drill_restore_seconds,omitempty"`
 }
 
-func newHealthReport(c *command.Call, cluster string, in health.Input, outlook recovery.Outlook,
+func newHealthReport(c *session.Session, cluster string, in health.Input, outlook recovery.Outlook,
 ) healthReport {
 	examined := health.Examine(in)
 	findings := c.CompleteFindings(examined.Findings)
@@ -301,33 +277,6 @@ func (b *backupReport) text(now time.Time) string {
 	return text
 }
 
-// thoroughTimeout is for a survey that a repair follows. There, a slow store must not look like none.
-const thoroughTimeout = 30 * time.Second
-
-// Examine returns what `steward health` judges, as the members that access leads to show it. With freshHash,
-// they hash all their data.
-func Examine(ctx context.Context, s *command.Session, access probe.Access, freshHash bool,
-) (health.Input, error) {
-	k, _ := newCheckup(s) // a machine without certificates has no access of its own
-	if k == nil {
-		_, err := s.Cluster()
-		return health.Input{}, err
-	}
-	k.Access = access
-	limit := thoroughTimeout
-	if freshHash {
-		limit = freshHashTimeout
-	}
-	surveying, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	compare := probe.Options{Hash: true, Harmless: !freshHash, HashTimeout: limit}
-	in, err := k.Examine(surveying, checkup.Options{Store: true, Peers: true, Compare: compare})
-	if err == nil {
-		examineMachine(ctx, s, k, &in)
-	}
-	return in, err
-}
-
 // comparison says which data of the members were compared. A difference is a finding.
 type comparison struct {
 	Members  int       `json:"members"`
@@ -365,7 +314,7 @@ func (c *comparison) printAge(p *term.Page, now time.Time) {
 const drawEvery = 2 * time.Second
 
 // watchHealth draws the report until the person quits.
-func watchHealth(ctx context.Context, s *command.Session, k *checkup.Checkup) error {
+func watchHealth(ctx context.Context, s *command.Call, k *checkup.Checkup) error {
 	err := live.Show(ctx, s.Stdin, s.Stdout, func(ctx context.Context, draw func(live.Frame)) error {
 		draw(live.Frame{Title: "waiting for the members ..."})
 		w, tick := checkup.NewWatch(k), time.NewTicker(drawEvery)
@@ -378,7 +327,7 @@ func watchHealth(ctx context.Context, s *command.Session, k *checkup.Checkup) er
 				return err
 			}
 			outlook := recovery.Outlook{Helps: recovery.Helps(in, health.Judge(in))}
-			draw(healthFrame(s.Call, newHealthReport(s.Call, k.Cluster.Name, in, outlook)))
+			draw(healthFrame(s, newHealthReport(s.Session, k.Cluster.Name, in, outlook)))
 			select {
 			case <-ctx.Done():
 				return ctx.Err()

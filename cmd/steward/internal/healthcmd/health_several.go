@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/cmd/internal/recovery/examiner"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -19,12 +21,12 @@ import (
 
 // A subject is a cluster that health judges.
 type subject struct {
-	*command.Session
+	*session.Session
 	name string // "" for that of the configuration
 }
 
 // subjects returns the cluster that the user has selected, or else all that this machine knows.
-func subjects(s *command.Session) (all []subject, _ error) {
+func subjects(s *command.Call) (all []subject, _ error) {
 	for _, t := range targets(s) {
 		one, err := s.For(t)
 		if err != nil {
@@ -36,13 +38,13 @@ func subjects(s *command.Session) (all []subject, _ error) {
 		}
 	}
 	if len(all) == 0 {
-		return []subject{{Session: s}}, nil
+		return []subject{{Session: s.Session}}, nil
 	}
 	return all, nil
 }
 
 // targets returns nil if the session means one cluster already.
-func targets(s *command.Session) (all []command.Target) {
+func targets(s *command.Call) (all []session.Target) {
 	cfg := s.Config
 	if s.HasSelector() || len(cfg.Clusters) == 1 && len(cfg.Clusters[0].Endpoints) > 0 {
 		return nil
@@ -51,7 +53,7 @@ func targets(s *command.Session) (all []command.Target) {
 	if len(cfg.Clusters) > 1 {
 		for i := range cfg.Clusters {
 			cl := &cfg.Clusters[i]
-			t, e := command.Target{Cluster: cl.Name}, cfg.EtcdOf(cl, m)
+			t, e := session.Target{Cluster: cl.Name}, cfg.EtcdOf(cl, m)
 			switch {
 			case e != nil:
 				t.Etcd = e.Name
@@ -68,10 +70,10 @@ func targets(s *command.Session) (all []command.Target) {
 	if primary == nil {
 		return nil // the command asks for --etcd
 	}
-	all = []command.Target{{Etcd: primary.Name}}
+	all = []session.Target{{Etcd: primary.Name}}
 	if cfg.Store == "" { // else the backups would be compared with each of them
 		for _, e := range m.Beside(primary) {
-			all = append(all, command.Target{Etcd: e.Name})
+			all = append(all, session.Target{Etcd: e.Name})
 		}
 	}
 	return all
@@ -88,7 +90,7 @@ type examination struct {
 type examinations []examination
 
 // examineAll asks all clusters at once, so that one which is down does not delay the others.
-func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (examinations, error) {
+func (o *healthOptions) examineAll(ctx context.Context, s *command.Call) (examinations, error) {
 	clusters, err := subjects(s)
 	if err != nil {
 		return nil, err
@@ -97,7 +99,7 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 	var g errgroup.Group
 	for i, c := range clusters {
 		g.Go(func() error {
-			k, err := newCheckup(c.Session)
+			k, err := examiner.NewCheckup(c.Session)
 			if err != nil {
 				return err
 			}
@@ -106,8 +108,8 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 				return err
 			}
 			addSetAside(ctx, clusters, i, k, &in)
-			outlook := foresee(ctx, c.Session, k, &in)
-			all[i].report = newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in, outlook)
+			outlook := examiner.Foresee(ctx, c.Session, k, &in)
+			all[i].report = newHealthReport(c.Session, cmp.Or(c.name, k.Cluster.Name), in, outlook)
 			all[i].now = in.Now
 			if !in.View.Unasked {
 				_, all[i].unanswered = in.View.OneCluster()
@@ -131,7 +133,7 @@ func lacksQuorum(a probe.Answer) bool { return errors.Is(a.AuthErr, probe.ErrLog
 
 // answer prints all clusters, and returns the result of the worst. In JSON, the first one keeps the fields
 // that it has alone.
-func (all examinations) answer(s *command.Session) error {
+func (all examinations) answer(s *command.Call) error {
 	whole := all[0].report
 	findings, unanswered := slices.Clone(whole.Findings), all[0].unanswered
 	for _, e := range all[1:] {
@@ -151,13 +153,13 @@ func (all examinations) answer(s *command.Session) error {
 	case err != nil:
 		return err
 	case unanswered != nil:
-		return command.Answered(unanswered)
+		return session.Answered(unanswered)
 	case whole.Verdict == health.Info:
 		return nil
 	}
 	if f, ok := health.Unstored(findings); ok {
-		return command.Wanting(hint.F("%s; %s", f.Text, hint.Behind(f.Remedy, f.Next)), "%s", tally(findings))
+		return session.Wanting(hint.F("%s; %s", f.Text, hint.Behind(f.Remedy, f.Next)), "%s", tally(findings))
 	}
 	worst := slices.IndexFunc(findings, func(f health.Finding) bool { return f.Severity == whole.Verdict })
-	return command.Wanting(findings[worst].Next, "%s", tally(findings))
+	return session.Wanting(findings[worst].Next, "%s", tally(findings))
 }

@@ -15,7 +15,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/checkup"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/disk"
@@ -152,7 +152,7 @@ func (k *keptSearch) add(sort host.KeptSort, path string) {
 }
 
 // mayHaveLocalPlan reports whether a plan is unfinished that no configured store shows, or that is unknown.
-func mayHaveLocalPlan(ctx context.Context, s *command.Session, m *host.Machine) bool {
+func mayHaveLocalPlan(ctx context.Context, s *session.Session, m *host.Machine) bool {
 	isHeld := func(w host.Workload) bool { return w.Held }
 	isOpen := func(dir string) bool {
 		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {

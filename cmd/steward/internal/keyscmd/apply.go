@@ -13,9 +13,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
@@ -30,8 +30,8 @@ type applyOptions struct {
 	deletedAt    int64
 	deletedUntil int64
 	point        command.PointOptions
-	file         fromfile.Options
-	standby      command.StandbyOptions
+	file         source.File
+	standby      session.StandbyOptions
 }
 
 func applyCommand() *command.Spec {
@@ -56,11 +56,11 @@ docs/restore/keys.md explains it.`,
 				DefaultText("none"),
 			command.Bool(&o.overwrite, "overwrite", "also give existing keys their earlier values"),
 			command.Bool(&o.prune, "prune", "also delete the keys that the restore point lacks"),
-		}, o.point.Flags(), o.file.Flags(), command.Rare(append(o.standby.Flags(), o.hexFlag(),
+		}, o.point.Flags(), command.FileFlags(&o.file), command.Rare(append(command.StandbyFlags(&o.standby), o.hexFlag(),
 			command.Int64(&o.deletedUntil, "deleted-until", "with --deleted-at, also those deleted up to this `REVISION`").
 				DefaultText("none"))...)),
 		Uses:    command.Reading | command.Changing | command.Spool | command.State | command.DryRun,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		Run:     command.Searching(o.run),
 	}
 }
@@ -77,7 +77,7 @@ type applyRun struct {
 	RepairBackup object.SnapshotID `json:"repair_backup,omitempty"`
 	*keys.PutBackOutcome
 
-	session *command.Session
+	session *command.Call
 	given   *applyOptions
 	job     keys.PutBackJob
 	stored  *keys.Repo
@@ -95,15 +95,15 @@ type applyRun struct {
 	endpoints []string
 }
 
-func (o *applyOptions) run(ctx context.Context, s *command.Session) (err error) {
-	command.BoundMemory()
+func (o *applyOptions) run(ctx context.Context, s *command.Call) (err error) {
+	session.BoundMemory()
 	r := &applyRun{session: s, given: o, DryRun: true}
 	r.job = keys.PutBackJob{Overwrite: o.overwrite, Prune: o.prune}
-	r.job.Range, err = o.keyRange(s.Call)
+	r.job.Range, err = o.keyRange(s)
 	if err != nil {
 		return err
 	}
-	at, err := o.restorePoint(s.Call)
+	at, err := o.restorePoint(s)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (r *applyRun) finishIdle(ctx context.Context) error {
 		return r.finish(ctx)
 	}
 	err := errors.Join(r.storeRepair(ctx), r.answer())
-	isNewestSnapshot := r.given.file.Name == "" && command.BackupID(r.given.point.ID) == point.Newest
+	isNewestSnapshot := r.given.file.Name == "" && source.BackupID(r.given.point.ID) == point.Newest
 	if err == nil && (r.isNewest || isNewestSnapshot) {
 		return r.explainIdleRun(ctx)
 	}
@@ -221,7 +221,7 @@ func (r *applyRun) storeRepair(ctx context.Context) (err error) {
 	if !r.job.Overwrite && !r.job.Prune {
 		return nil
 	}
-	repair := command.Repair{Again: r.repeatCommand(), Now: func(ctx context.Context) (uint64, int64, error) {
+	repair := session.Repair{Again: r.repeatCommand(), Now: func(ctx context.Context) (uint64, int64, error) {
 		ctx, cancel := context.WithTimeout(ctx, keys.LiveTimeout)
 		defer cancel()
 		return r.job.Now(ctx)
@@ -291,7 +291,7 @@ func (o *applyOptions) restorePoint(c *command.Call) (point.Point, error) {
 func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	s, o := r.session, r.given
 	selection := fmt.Sprintf("%q %q %q", r.job.Range.Key, r.job.Range.End,
-		s.Repeat(&o.deletedAt, &o.deletedUntil, &o.file.Name, &s.Flags.Store))
+		append(s.Repeat(&o.deletedAt, &o.deletedUntil, &o.file.Name), s.Retype(session.Store.Flag)...))
 	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
 	last, err := keys.OpenLastPutBack(journalDir(s), uint64(r.cluster), selection)
 	if err != nil {
@@ -314,10 +314,10 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 
 // journalDir is below the state directory. Only root can use the default one, so other users get their cache,
 // unless that is unusable too, as in a pod.
-func journalDir(s *command.Session) string {
+func journalDir(s *command.Call) string {
 	const name = "keys-apply"
 	cache, err := os.UserCacheDir()
-	if err == nil && os.Geteuid() != 0 && s.StateDir() == command.DefaultState &&
+	if err == nil && os.Geteuid() != 0 && s.StateDir() == session.DefaultState &&
 		rootdir.CheckWritable(filepath.Join(cache, "steward")) == nil {
 		return filepath.Join(cache, "steward", name)
 	}
@@ -327,7 +327,7 @@ func journalDir(s *command.Session) string {
 func (r *applyRun) openPoint(ctx context.Context, sides *keys.Sides, at point.Point) (err error) {
 	s, o := r.session, r.given
 	q := &source.Request{Use: source.Reading, Point: at, PutsBack: true}
-	sides.Repo, err = o.file.OpenRepo(ctx, s, &o.standby, q)
+	sides.Repo, err = o.file.OpenRepo(ctx, s.Session, &o.standby, q)
 	if err != nil {
 		return err
 	}

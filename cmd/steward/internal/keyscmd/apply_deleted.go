@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -52,7 +52,7 @@ func (r *applyRun) selectDeleted(ctx context.Context) (func([]byte) bool, error)
 		case written[sum] != 0 && written[sum] < change.Revision:
 			return nil, fail.Refused(fmt.Errorf("key %q was written at revision %d, between the deletions",
 				change.KeyValue.Key, written[sum]), hint.F("undo them separately: %s",
-				r.given.deletionsOf(r.session.Call, r.given.file.Args()...)))
+				r.given.deletionsOf(r.session, r.given.file.Args()...)))
 		default:
 			deleted[sum] = true
 		}
@@ -71,18 +71,18 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 		s.Warn("cannot search for deleted keys: %v", err)
 	}
 	if missing == 0 {
-		s.Note("this is the newest restore point; for earlier values: %s", o.historyOf(s.Call))
+		s.Note("this is the newest restore point; for earlier values: %s", o.historyOf(s))
 		return ctx.Err()
 	}
 	advice := hint.F("for the deletions, each with its undo: %s; for earlier values: %s",
-		o.deletionsOf(s.Call, "--since", "24h"), o.historyOf(s.Call))
+		o.deletionsOf(s, "--since", "24h"), o.historyOf(s))
 	deleted := term.Counted(missing, "key was", "keys were") + " deleted before it"
 	repeatsWork := r.isRepeat && int64(last) <= r.lastRun.Ended // a later deletion is another mistake
 	if repeatsWork || s.Given(&o.point.ID, &o.point.Revision) {
 		s.Note("this is the newest restore point, and %s; %s", deleted, advice)
 		return nil
 	}
-	return command.Wanting(advice, "the newest restore point has nothing to restore; %s", deleted)
+	return session.Wanting(advice, "the newest restore point has nothing to restore; %s", deleted)
 }
 
 // countDeleted counts the selected keys that were deleted recently and are still missing, apart from those

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -97,13 +97,13 @@ func (r *applyRun) answer() error {
 	case r.DryRun:
 		s.Note("dry run: nothing was changed")
 	case r.TooLarge.Count > 0:
-		return command.Wanting(hint.F("raise etcd's --max-request-bytes, then repeat: %s", r.repeatCommand()),
+		return session.Wanting(hint.F("raise etcd's --max-request-bytes, then repeat: %s", r.repeatCommand()),
 			"%s too large for this cluster", term.Counted(r.TooLarge.Count, "key is", "keys are"))
 	case r.Concurrent.Count > 0:
-		return command.Wanting(hint.F("check those keys first, since a repeat can write them: %s", r.repeatCommand()),
+		return session.Wanting(hint.F("check those keys first, since a repeat can write them: %s", r.repeatCommand()),
 			"a client has changed %s meanwhile", term.Counted(r.Concurrent.Count, "key", "keys"))
 	case r.Leased.Count == r.Total() && r.Total() > 0:
-		return command.Wanting(hint.F("each has one now, or had one then, and its client may write it again; "+
+		return session.Wanting(hint.F("each has one now, or had one then, and its client may write it again; "+
 			"to put one back without a lease: {steward keys get KEY --print-value-only %s %s} | {etcdctl put KEY}",
 			[]string{"--to-revision", fmt.Sprint(r.Point.Revision)}, r.given.file.Args()), "all these keys have a lease")
 	}
@@ -118,11 +118,11 @@ func (r *applyRun) nothingStored() error {
 	} else if s.Given(&o.deletedAt) {
 		what = fmt.Sprintf("revision %d has deleted no such key", o.deletedAt)
 	}
-	advice := hint.F("for the deletions, each with its undo: %s", o.deletionsOf(s.Call, o.file.Args()...))
+	advice := hint.F("for the deletions, each with its undo: %s", o.deletionsOf(s, o.file.Args()...))
 	if len(r.job.Range.End) == 0 {
 		advice = hint.F("for all keys that begin with it, add --prefix; %s", advice)
 	}
-	return command.Wanting(advice, "%s", what)
+	return session.Wanting(advice, "%s", what)
 }
 
 // noteTarget says where the keys go, and what may make them other than the user expects.

@@ -8,9 +8,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/query"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/keys"
@@ -21,8 +21,8 @@ type diffOptions struct {
 	live, exact bool
 	toFile      string
 	span        command.SpanOptions
-	file        fromfile.Options
-	standby     command.StandbyOptions
+	file        source.File
+	standby     session.StandbyOptions
 }
 
 func diffCommand() *command.Spec {
@@ -46,18 +46,18 @@ and after. Nothing is restored.
 			command.String(&o.toFile, "to-file", "end at the file at this `PATH`"),
 			command.String(&o.span.First.ID, "from-id", "begin at this snapshot `BACKUP`"),
 			command.String(&o.span.First.Timeline, "from-timeline", "`TIMELINE` to begin on, if there are several"),
-		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
+		}, o.span.Flags(), command.FileFlags(&o.file), command.Rare(command.StandbyFlags(&o.standby)...)),
 		Uses: command.Reading | command.Etcd | command.Spool,
 		Run:  command.Searching(o.run),
 	}
 }
 
-func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
-	command.BoundMemory()
+func (o *diffOptions) run(ctx context.Context, s *command.Call) (err error) {
+	session.BoundMemory()
 	if len(s.Arguments) == 0 && !o.fromKey {
 		o.prefix = true // all keys
 	}
-	selected, err := o.keyRange(s.Call)
+	selected, err := o.keyRange(s)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if o.exact {
 		same = query.Identical
 	}
-	out := command.NewStream(s.Call, d, "differences", o.differenceText, o.differenceJSON)
+	out := command.NewStream(s, d, "differences", o.differenceText, o.differenceJSON)
 	for diff, err := range query.Diff(d.Before(ctx, selected), d.After(ctx, selected), same) {
 		if err == nil {
 			err = out.Add(&diff)
@@ -86,14 +86,14 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 		s.Note("no key differs")
 		return nil
 	}
-	later := fromfile.Options{Name: o.toFile, SkipHashCheck: o.file.SkipHashCheck}
-	return command.Wanting(hint.F("{steward keys history KEY %s} shows when a key was changed", later.Args()), "%s",
+	later := source.File{Name: o.toFile, SkipHashCheck: o.file.SkipHashCheck}
+	return session.Wanting(hint.F("{steward keys history KEY %s} shows when a key was changed", later.Args()), "%s",
 		term.Counted(out.N, "key differs", "keys differ"))
 }
 
 // openSides finds both restore points before anything is downloaded.
-func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys.Sides) error {
-	from, to, err := o.span.Points(s.Call)
+func (o *diffOptions) openSides(ctx context.Context, s *command.Call, d *keys.Sides) error {
+	from, to, err := o.span.Points(s)
 	switch none := (point.Point{Without: to.Without}); {
 	case err != nil:
 		return err
@@ -110,7 +110,7 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys
 	if o.live || o.toFile != "" {
 		q.Point = from
 	}
-	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s, &o.standby, q, o.file.Name, second); err != nil {
+	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s.Session, &o.standby, q, o.file.Name, second); err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from)
@@ -119,7 +119,7 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys
 	}
 	d.From = a.Resolved()
 	s.NotePoint("from ", d.From)
-	search := source.Search{Call: s.Call, Repo: d.Repo, With: func(flags ...string) hint.Text {
+	search := source.Search{Session: s.Session, Repo: d.Repo, With: func(flags ...string) hint.Text {
 		others := s.RepeatAll(append(o.span.Bounds(), &o.live, &o.span.First.ID, &o.span.First.Timeline)...)
 		return hint.F("{steward keys diff --from-revision %d %s}", a.Revision, withKeys(s.Arguments, others, flags))
 	}}

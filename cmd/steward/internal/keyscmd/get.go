@@ -8,9 +8,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -18,8 +18,8 @@ type getOptions struct {
 	rangeOptions
 	valuesOnly bool
 	point      command.PointOptions
-	file       fromfile.Options
-	standby    command.StandbyOptions
+	file       source.File
+	standby    session.StandbyOptions
 }
 
 func getCommand() *command.Spec {
@@ -40,26 +40,26 @@ unless the output is a terminal, so that it can be put back.`,
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
 			command.Bool(&o.valuesOnly, "print-value-only", "print only values"),
 			o.limitFlag("print at most this `NUMBER` of keys"),
-		}, o.point.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
+		}, o.point.Flags(), command.FileFlags(&o.file), command.Rare(command.StandbyFlags(&o.standby)...)),
 		Uses: command.Reading | command.Spool,
 		Run:  command.Searching(o.run),
 	}
 }
 
-func (o *getOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
-	selected, err := o.keyRange(s.Call)
+func (o *getOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
+	selected, err := o.keyRange(s)
 	if err != nil {
 		return err
 	}
 	if o.keysOnly && o.valuesOnly {
 		return s.Usage("--keys-only and --print-value-only are mutually exclusive")
 	}
-	at, err := o.point.Point(s.Call)
+	at, err := o.point.Point(s)
 	if err != nil {
 		return err
 	}
-	r, err := o.file.OpenRepo(ctx, s, &o.standby, source.Read(at))
+	r, err := o.file.OpenRepo(ctx, s.Session, &o.standby, source.Read(at))
 	if err != nil {
 		return err
 	}
@@ -72,9 +72,9 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	n, err := o.printKeys(s.Call, l.Resolved(), v.Get(ctx, l, selected))
+	n, err := o.printKeys(s, l.Resolved(), v.Get(ctx, l, selected))
 	if err = errors.Join(err, v.Close()); err == nil && n == 0 {
-		err = o.notFound(s.Call, &o.file, true, "not found at revision %d", l.Revision)
+		err = o.notFound(s, &o.file, true, "not found at revision %d", l.Revision)
 	}
 	return err
 }

@@ -11,9 +11,9 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/keys"
@@ -24,8 +24,8 @@ type historyOptions struct {
 	deleted bool
 	since   string
 	span    command.SpanOptions
-	file    fromfile.Options
-	standby command.StandbyOptions
+	file    source.File
+	standby session.StandbyOptions
 	own     int // deletions of steward's own keys
 }
 
@@ -50,31 +50,31 @@ command that searches it. Nothing is restored.`,
 			command.Bool(&o.deleted, "deleted", "only deletions, each with its undo; without a KEY, of all keys"),
 			command.String(&o.since, "since", "begin this `DURATION` ago, as in 2h, or at a time"),
 			o.limitFlag("only the newest `NUMBER` of changes"),
-		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
+		}, o.span.Flags(), command.FileFlags(&o.file), command.Rare(command.StandbyFlags(&o.standby)...)),
 		Uses: command.Reading | command.Spool,
 		Run:  command.Searching(o.run),
 	}
 }
 
-func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
+func (o *historyOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
 	if o.deleted && len(s.Arguments) == 0 && !o.fromKey {
 		o.prefix = true // all keys
 	}
-	selected, err := o.keyRange(s.Call)
+	selected, err := o.keyRange(s)
 	if err != nil {
 		return err
 	}
-	first, last, err := o.span.PointsSince(s.Call, &o.since)
+	first, last, err := o.span.PointsSince(s, &o.since)
 	if err != nil {
 		return err
 	}
-	r, err := o.file.OpenRepo(ctx, s, &o.standby, source.Read(last))
+	r, err := o.file.OpenRepo(ctx, s.Session, &o.standby, source.Read(last))
 	if err != nil {
 		return err
 	}
 	w := keys.Window{Since: first, Until: last, Gaps: true}
-	span, err := o.locate(ctx, s.Call, r, w)
+	span, err := o.locate(ctx, s, r, w)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if o.deleted {
 		list, lacking = o.printDeletions, "not deleted"
 	}
-	n, err := list(s.Call, span, r.Changes(ctx, span, selected))
+	n, err := list(s, span, r.Changes(ctx, span, selected))
 	if err != nil {
 		return err
 	}
@@ -96,14 +96,14 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("a deletion of the last seconds is not listed yet: %s", waitForLog)
 	}
 	if n == 0 { // a compaction leaves nothing of a deleted key
-		err = o.notFound(s.Call, &o.file, span.First > 0, "%s in revisions %d to %d", lacking,
+		err = o.notFound(s, &o.file, span.First > 0, "%s in revisions %d to %d", lacking,
 			min(max(1, span.Complete), span.Last), span.Last)
 	}
 	with := func(flags ...string) hint.Text {
 		return hint.F("{steward keys history %s}", withKeys(s.Arguments, flags))
 	}
-	return source.Search{Call: s.Call, Repo: r, With: with}.Conclude(ctx, w, []*point.Span{span}, err,
-		append(o.span.Bounds(), &o.since)...)
+	return source.Search{Session: s.Session, Repo: r, With: with}.Conclude(ctx, w, []*point.Span{span}, err,
+		s.RepeatAll(append(o.span.Bounds(), &o.since)...))
 }
 
 // locate lets --since reach further back than the history does, and says where that begins.

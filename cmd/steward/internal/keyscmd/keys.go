@@ -8,8 +8,9 @@ import (
 
 	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -79,7 +80,7 @@ func (o *rangeOptions) keyRange(c *command.Call) (r query.Range, err error) {
 }
 
 // notFound returns the result that no key matches. hasEarlier reports that the plain history reaches further.
-func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, hasEarlier bool, format string,
+func (o *rangeOptions) notFound(c *command.Call, file *source.File, hasEarlier bool, format string,
 	a ...any,
 ) error {
 	key, end := command.EscapeBytes([]byte(c.Arg(0)), false), command.EscapeBytes([]byte(c.Arg(1)), false)
@@ -101,7 +102,7 @@ func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, hasEarl
 	if file.Name != "" {
 		advice = hint.F("to list the keys: {steward keys get --prefix --keys-only %s}", file.Args())
 	}
-	return command.Wanting(advice, "%s %s", what, fmt.Sprintf(format, a...))
+	return session.Wanting(advice, "%s %s", what, fmt.Sprintf(format, a...))
 }
 
 // keyJSON has the fields of etcdctl's JSON: bytes are in base64, and zeros left out.
@@ -150,7 +151,7 @@ func (o *rangeOptions) deletionsOf(c *command.Call, flags ...string) hint.Text {
 // the identity from stewardd, and a pod has no other file to pass.
 func withPodAdvice(spec *command.Spec) *command.Spec {
 	run := spec.Run
-	spec.Run = func(ctx context.Context, s *command.Session) error {
+	spec.Run = func(ctx context.Context, s *command.Call) error {
 		err := run(ctx, s)
 		if fail.HintOf(err) != hint.PassIdentity || !host.InPod() || len(s.IdentityFiles()) > 0 {
 			return err
@@ -168,7 +169,7 @@ func withPodAdvice(spec *command.Spec) *command.Spec {
 
 // firstMember returns the name of the pod that a StatefulSet keeps longest; "" unless steward starts the
 // members.
-func firstMember(ctx context.Context, s *command.Session) string {
+func firstMember(ctx context.Context, s *command.Call) string {
 	cl, err := s.Cluster()
 	if err != nil || !cl.Heal.Promote {
 		return ""
@@ -177,7 +178,7 @@ func firstMember(ctx context.Context, s *command.Session) string {
 	if err != nil {
 		return ""
 	}
-	newest, err := command.NewestManifest(ctx, r)
+	newest, err := session.NewestManifest(ctx, r)
 	if err != nil {
 		return ""
 	}

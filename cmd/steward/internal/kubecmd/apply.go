@@ -11,8 +11,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
@@ -33,7 +34,7 @@ type applyOptions struct {
 	plan         apply.Options
 	wait         time.Duration
 	point        command.PointOptions
-	objects      ObjectOptions
+	objects      source.Objects
 	api          api.Options
 	// cancel chooses the write into etcd. Only once that is due, needsEtcd lets the configuration search for
 	// etcd: no other run may fail for want of one.
@@ -65,7 +66,7 @@ offers to cancel the deletion. That writes into etcd, after a safety backup, so 
 After an interruption, the printed command finishes the work. Exits with 3 if an object cannot be applied, has
 not reappeared, was overwritten again or has not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube apply configmap/settings -n shop"},
-		Flags: slices.Concat(o.selection.flags(command.ChangesSystem), []*command.Flag{
+		Flags: slices.Concat(o.selection.flags(session.ChangesSystem), []*command.Flag{
 			command.String(&o.release, "release", "the Helm release of this `NAME`, with its history"),
 			command.String(&o.plan.Into, "into", "write the objects into this other `NAMESPACE`"),
 			command.Bool(&o.plan.Force, "force-conflicts", "overwrite and remove fields that were set later"),
@@ -83,10 +84,10 @@ not reappeared, was overwritten again or has not converged, and with 4 if it ref
 			command.Bool(&o.plan.NewVolumes, "new-volumes", "give claims an empty volume if theirs is unusable"),
 			command.Bool(&o.plan.ResumeCronJobs, "resume-cronjobs", "do not suspend CronJobs that are due"),
 			command.Bool(&o.plan.ShowSecrets, "show-secrets", "show the values of Secrets"),
-		), command.Rare(at[0]), at[1:3], command.Rare(at[3:]...), o.objects.Flags(), apiFlags(&o.api)),
+		), command.Rare(at[0]), at[1:3], command.Rare(at[3:]...), command.ObjectFlags(&o.objects), apiFlags(&o.api)),
 		Uses:    command.Reading | command.Changing | command.Spool | command.DryRun,
-		Changes: command.ChangesSystem, Infer: true,
-		Configure: func(_ *command.Call, c *config.Options) { c.NoEtcd = !o.needsEtcd },
+		Changes: session.ChangesSystem, Infer: true,
+		Configure: func(_ *session.Session, c *config.Options) { c.NoEtcd = !o.needsEtcd },
 		Run:       command.Searching(o.run),
 	}
 }
@@ -125,19 +126,19 @@ type applyRun struct {
 	rescued, triedCancel bool
 }
 
-func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
-	platform.SetHeapLimit(2 * command.StreamMemory)
-	queries, types, err := o.selection.parseSeveral(s.Call)
+func (o *applyOptions) run(ctx context.Context, s *command.Call) error {
+	platform.SetHeapLimit(2 * session.StreamMemory)
+	queries, types, err := o.selection.parseSeveral(s)
 	if err != nil {
 		return err
 	}
-	err = o.checkFlags(s.Call, queries[0], types[0])
+	err = o.checkFlags(s, queries[0], types[0])
 	if err != nil {
 		return err
 	}
 	o.plan.Undo = o.plan.Undo || o.cancel || o.deletedUntil > 0 && !o.plan.OnlyMissing
 	o.plan.OnlyMissing = o.plan.OnlyMissing || o.plan.Undo
-	r := &applyRun{call: s.Call, given: o, DryRun: true, shown: map[*apply.Item]string{}}
+	r := &applyRun{call: s, given: o, DryRun: true, shown: map[*apply.Item]string{}}
 	if err := r.makePlan(ctx, s, queries, types); err != nil {
 		if r.SafetyBackup != "" {
 			err = errors.Join(err, r.storeRepair(ctx, s))
@@ -203,7 +204,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 		if len(r.remaining) > 0 {
 			return r.printItems() // reportRemaining has the better explanation
 		}
-		return errors.Join(r.printItems(), command.Wanting(
+		return errors.Join(r.printItems(), session.Wanting(
 			hint.F("apply their owners, or select them by name; to print the objects: {steward kube get %s -o yaml}", r.selectedObjects()),
 			"all selected objects are left out"))
 	}
@@ -224,7 +225,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 		case stopped:
 			return obstacles
 		case isWritten && r.Unfinished() > 0 && (c.Flags.DryRun || !c.Interactive()):
-			return command.Wanting(hint.F("to finish: %s", r.commandLine()),
+			return session.Wanting(hint.F("to finish: %s", r.commandLine()),
 				"an interrupted run has not restored the owners and field managers of %s",
 				term.Counted(r.Unfinished(), "object", "objects"))
 		case isWritten && r.Unfinished() == 0:
@@ -261,10 +262,10 @@ func (r *applyRun) findObstacles() (next hint.Text, err error) {
 		return next, nil
 	case blocked == 0:
 		next = hint.F("{%s --force-conflicts}", next)
-		return next, command.Wanting(hint.F("to overwrite the changes shown: %s", next),
+		return next, session.Wanting(hint.F("to overwrite the changes shown: %s", next),
 			"%s changed since the restore point", term.Counted(conflicts, "object has", "objects have"))
 	case slices.ContainsFunc(r.Items, func(it *apply.Item) bool { return it.HeldRollout }):
-		return next, command.WithLines(command.Wanting("choose what the pods run:", "%s cannot be applied",
+		return next, session.WithLines(session.Wanting("choose what the pods run:", "%s cannot be applied",
 			term.Counted(conflicts+blocked, "object", "objects")), []hint.Text{
 			hint.F("what they ran before: {%s --keep-rollouts}", next),
 			hint.F("their new template: {%s --advance-rollouts}", next),
@@ -279,7 +280,7 @@ func (r *applyRun) findObstacles() (next hint.Text, err error) {
 	case !r.Partial && len(r.With(apply.Created, apply.Changed)) > 0:
 		advice, next = "resolve the causes above, or apply only the others: ", hint.F("{%s --partial}", next)
 	}
-	return next, command.Wanting(hint.F("%s%s", advice, next), "%s cannot be applied",
+	return next, session.Wanting(hint.F("%s%s", advice, next), "%s cannot be applied",
 		term.Counted(conflicts+blocked, "object", "objects"))
 }
 
@@ -337,7 +338,7 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 	if !waits || len(r.WithOutcome(apply.Missing)) == len(r.Findings) {
 		return r.reportMissing(apply.Missing)
 	}
-	return command.Wanting(hint.F("resolve the causes above, then check again: %s", r.commandLine()),
+	return session.Wanting(hint.F("resolve the causes above, then check again: %s", r.commandLine()),
 		"%s not converged", term.Counted(len(r.Findings), "object has", "objects have"))
 }
 
@@ -347,13 +348,13 @@ func (r *applyRun) reportMissing(outcomes ...apply.Outcome) error {
 	if n == 0 {
 		return nil
 	}
-	return command.Wanting(hint.F("start their controllers or type the commands above, then check again: %s", r.commandLine()),
+	return session.Wanting(hint.F("start their controllers or type the commands above, then check again: %s", r.commandLine()),
 		"%s missing", term.Counted(n, "object is", "objects are"))
 }
 
-func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []kube.Query, types []string,
+func (r *applyRun) makePlan(ctx context.Context, s *command.Call, queries []kube.Query, types []string,
 ) (err error) {
-	at, err := r.given.point.Point(s.Call)
+	at, err := r.given.point.Point(s)
 	if err != nil {
 		return err
 	}
@@ -362,8 +363,8 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 		return err
 	}
 	defer func() { r.warnOfUnretained(o.Client, err) }()
-	q := source.Request{Use: source.Applying, Point: at, Flags: &r.given.point, PutsBack: true}
-	stored, err := r.given.objects.openRepo(ctx, s, &q)
+	q := source.Request{Use: source.Applying, Point: at, IsNamed: r.given.point.IsNamed(), PutsBack: true}
+	stored, err := r.given.objects.OpenRepo(ctx, s.Session, &q)
 	if err != nil {
 		return err
 	}
@@ -374,7 +375,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	}
 	defer func() { err = errors.Join(err, objects.Close()) }()
 	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
-	if command.BackupID(r.given.point.Revision) == point.Newest { // printed commands must not move on
+	if source.BackupID(r.given.point.Revision) == point.Newest { // printed commands must not move on
 		r.given.point.Revision = fmt.Sprint(r.Point.Revision)
 	}
 	noteAge(s, objects.Point)
@@ -389,7 +390,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if err != nil {
 		return err
 	}
-	r.given.selection.noteDefaultNamespace(s.Call, r.given.api, queries...)
+	r.given.selection.noteDefaultNamespace(s, r.given.api, queries...)
 	s.Note("comparing with %s", o.Client.Server())
 	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) && fail.HintOf(err) == "" {
 		if absent, ok := errors.AsType[*apply.NotFoundError](err); ok {
@@ -412,7 +413,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 }
 
 // planOptions connects to the API server.
-func (r *applyRun) planOptions(s *command.Session) (o apply.Options, err error) {
+func (r *applyRun) planOptions(s *command.Call) (o apply.Options, err error) {
 	o = r.given.plan
 	o.Command, o.PutCommand, o.Patience = r.commandFor, r.putCommand, r.given.wait
 	o.ReleaseCommand = r.commandForRelease
@@ -483,7 +484,7 @@ func (r *applyRun) explainAbsence(o apply.Options) error {
 	ref := kube.Ref{Resource: "namespaces", Name: q.Namespace}
 	switch {
 	case r.given.release != "":
-		return command.Wanting(hint.F("check its name and its namespace: {steward kube history --deleted %s}",
+		return session.Wanting(hint.F("check its name and its namespace: {steward kube history --deleted %s}",
 			r.sourceFlags()), "release %s not found at revision %d", r.given.selectedRelease(), r.Point.Revision)
 	case o.WholeNamespace():
 	case q.Name != "" && !q.Types[0].Namespaced:
@@ -492,15 +493,15 @@ func (r *applyRun) explainAbsence(o apply.Options) error {
 		ref = q.Types[0].Ref(q.Namespace, q.Name)
 	default:
 		flags := slices.Concat(r.call.Repeat(&r.given.selection.namespace), r.pinnedPoint(), r.sourceFlags())
-		return command.Wanting(hint.F("to list the objects: {steward kube get %s}", flags),
+		return session.Wanting(hint.F("to list the objects: {steward kube get %s}", flags),
 			"no object matches at revision %d", r.Point.Revision)
 	}
-	return command.Wanting(hint.F("find a --to-revision at which it exists: %s", r.historyOf(ref)),
+	return session.Wanting(hint.F("find a --to-revision at which it exists: %s", r.historyOf(ref)),
 		"%s not found at revision %d", ref, r.Point.Revision)
 }
 
 // noteAge says how old the objects of a restore point are, unless that is a file.
-func noteAge(s *command.Session, at *point.Located) {
+func noteAge(s *command.Call, at *point.Located) {
 	if at.AsOf.IsZero() {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/keys"
@@ -67,9 +67,9 @@ func (r *applyRun) selectDeleted(ctx context.Context, stored *keys.Repo, of hist
 	case len(o.Objects)+len(o.Releases) > 0:
 		return nil
 	case len(upgrades) > 0:
-		return command.WithLines(command.Wanting("to undo that:", "the selected objects were dropped by Helm"), upgrades)
+		return session.WithLines(session.Wanting("to undo that:", "the selected objects were dropped by Helm"), upgrades)
 	}
-	return command.Wanting(hint.F("to list the deletions: {steward kube history --deleted %s}", r.sourceFlags()),
+	return session.Wanting(hint.F("to list the deletions: {steward kube history --deleted %s}", r.sourceFlags()),
 		"nothing selected was deleted in revisions %d to %d", r.Point.Revision+1, until)
 }
 

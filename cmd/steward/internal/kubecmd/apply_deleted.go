@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube"
@@ -55,7 +55,7 @@ func (r *applyRun) openPoint(ctx context.Context, stored *keys.Repo, at point.Po
 		l, err = stored.Locate(ctx, at)
 	}
 	if err == nil {
-		err = c.Give(&r.given.point.Revision, fmt.Sprint(d.Before))
+		c.Give(&r.given.point.Revision, fmt.Sprint(d.Before))
 	}
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (s *deletionSearch) findCause(ctx context.Context, queries []kube.Query, ty
 	case i < 0:
 		return s.commonCause(found.Matches)
 	case len(queries) > 1:
-		return nil, command.Wanting(hint.F("check its name: {steward kube history --deleted %s}", s.sourceFlags()),
+		return nil, session.Wanting(hint.F("check its name: {steward kube history --deleted %s}", s.sourceFlags()),
 			"%s/%s not found, and neither is its deletion", s.missing[i].Types, s.missing[i].Query.Name)
 	}
 	return nil, nil
@@ -194,7 +194,7 @@ func (s *deletionSearch) soleCause(all []*history.Deletion) (*history.Deletion, 
 	for _, d := range all[:min(len(all), maxOffered)] {
 		lines = append(lines, s.undoOf(d))
 	}
-	return nil, command.WithLines(command.Wanting("choose among the latest:",
+	return nil, session.WithLines(session.Wanting("choose among the latest:",
 		"the selected objects were removed by %d deletions; nothing was changed", len(all)),
 		append(lines, s.burstCommands(all)...))
 }
@@ -214,7 +214,7 @@ func (s *deletionSearch) commonCause(all []history.Match) (*history.Deletion, er
 			of.Query.Name, s.call.Repeat(&s.given.selection.namespace, &s.given.selection.everywhere),
 			pointBefore(all[i].Cause))))
 	}
-	return nil, command.WithLines(command.Wanting("bring them back one by one:",
+	return nil, session.WithLines(session.Wanting("bring them back one by one:",
 		"no single restore point has the last state of all these objects; nothing was changed"), lines)
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
-	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -23,7 +23,7 @@ func (r *applyRun) commandLine() hint.Text {
 	words := append(r.selectedObjects(), r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context,
 		&o.plan.Partial, &o.plan.NewVolumes, &o.plan.ResumeCronJobs, &o.plan.KeepStatus, &o.wait, &o.release,
 		&o.deletedUntil, &o.plan.KeepRollouts, &o.plan.AdvanceRollouts, &o.cancel)...)
-	words = append(words, r.call.RepeatEach(&r.call.Flags.Recipients, &r.call.Flags.NoEncryption)...)
+	words = append(words, r.call.RetypeEach(session.Recipients.Flag, session.NoEncryption.Flag)...)
 	switch {
 	case o.plan.Undo:
 		words = append(words, "--undo")
@@ -180,9 +180,9 @@ func (r *applyRun) reportRemaining(outcome error) error {
 		if outcome != nil { // the command below reports it again, if it still holds
 			r.call.Note("%v", outcome)
 		}
-		return command.WithLines(command.Wanting(advice, "%s", text), lines)
+		return session.WithLines(session.Wanting(advice, "%s", text), lines)
 	case outcome == nil && !r.hasPoint() && len(r.With(apply.Created, apply.Changed)) == 0:
-		return command.WithLines(command.Wanting(advice,
+		return session.WithLines(session.Wanting(advice,
 			"the newest restore point has nothing to restore; %s", text), lines)
 	}
 	r.call.Warn("%s; %s", text, advice)
@@ -198,13 +198,13 @@ func (r *applyRun) reportDifferences() error {
 	replaced, all := len(r.WithOutcome(apply.Replaced)), len(r.WithOutcome(apply.Replaced, apply.Differs))
 	switch {
 	case all > replaced:
-		return command.Wanting(hint.F("%s; then check again: %s", advice, r.commandLine()),
+		return session.Wanting(hint.F("%s; then check again: %s", advice, r.commandLine()),
 			"%s from the restore point", term.Counted(all, "object differs", "objects differ"))
 	case replaced > 0:
-		return command.Wanting(advice, "%s created again with other content",
+		return session.Wanting(advice, "%s created again with other content",
 			term.Counted(replaced, "object was", "objects were"))
 	case len(r.EmptyReleases) > 0:
-		return command.Wanting(hint.F("to find an earlier restore point: {steward kube history --deleted %s}", r.sourceFlags()),
+		return session.Wanting(hint.F("to find an earlier restore point: {steward kube history --deleted %s}", r.sourceFlags()),
 			"release %s has no objects at this restore point", r.EmptyReleases[0])
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -17,7 +18,7 @@ import (
 )
 
 // rescue is apply.Options.Rescue. The plan that follows finds each claim back, gone, or still being deleted.
-func (r *applyRun) rescue(ctx context.Context, s *command.Session, env converge.Env, all []*apply.Deletion,
+func (r *applyRun) rescue(ctx context.Context, s *command.Call, env converge.Env, all []*apply.Deletion,
 ) error {
 	r.Deletions = all
 	for _, d := range all {
@@ -37,7 +38,7 @@ func (r *applyRun) rescue(ctx context.Context, s *command.Session, env converge.
 	question := "Cancel the deletion, by writing into Kubernetes' etcd after a safety backup?"
 	r.triedCancel = len(open) > 0 && r.given.cancel
 	if len(open) > 0 && !s.Flags.Yes {
-		r.triedCancel = command.AskYes(ctx, s.Call, question) == nil
+		r.triedCancel = session.AskYes(ctx, s.Session, question) == nil
 	}
 	if r.triedCancel {
 		if err := r.cancelDeletions(ctx, s, open); err != nil {
@@ -60,7 +61,7 @@ func (r *applyRun) cancellable() []*apply.Deletion {
 }
 
 // retainVolumes tries every volume, even after a failure.
-func (r *applyRun) retainVolumes(ctx context.Context, s *command.Session, env converge.Env) (failed error) {
+func (r *applyRun) retainVolumes(ctx context.Context, s *command.Call, env converge.Env) (failed error) {
 	if slices.ContainsFunc(r.Deletions, func(d *apply.Deletion) bool { return d.Policy != "Retain" }) {
 		if err := s.Confirm(ctx, "Keep the data, by setting the reclaim policy to Retain?"); err != nil {
 			return err
@@ -88,7 +89,7 @@ func (r *applyRun) retainVolumes(ctx context.Context, s *command.Session, env co
 }
 
 // cancelDeletions takes one safety backup for all deletions that pass their proof.
-func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Session, all []*apply.Deletion,
+func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Call, all []*apply.Deletion,
 ) (failed error) {
 	var sides keys.Sides
 	defer func() { _ = sides.Close() }() // every write was read back
@@ -121,7 +122,7 @@ func (r *applyRun) cancelDeletions(ctx context.Context, s *command.Session, all 
 }
 
 // storeRepair is for every undo that can cancel a deletion: a repeat finds that deletion gone.
-func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
+func (r *applyRun) storeRepair(ctx context.Context, s *command.Call) error {
 	isPreview := s.Flags.DryRun || !s.Flags.Yes && !s.Interactive()
 	if !r.given.plan.Undo || isPreview && len(r.With(apply.Created, apply.Changed)) > 0 {
 		return nil
@@ -137,12 +138,12 @@ func (r *applyRun) storeRepair(ctx context.Context, s *command.Session) error {
 		defer cancel()
 		return (&keys.PutBackJob{KV: etcd.KV}).Now(ctx)
 	}
-	id, err := s.StoreRepair(ctx, command.Repair{Now: now, Again: r.commandLine(), DryRun: isPreview})
+	id, err := s.StoreRepair(ctx, session.Repair{Now: now, Again: r.commandLine(), DryRun: isPreview})
 	r.RepairBackup = string(id)
 	return err
 }
 
-func (r *applyRun) connectEtcd(ctx context.Context, s *command.Session, sides *keys.Sides,
+func (r *applyRun) connectEtcd(ctx context.Context, s *command.Call, sides *keys.Sides,
 ) (*keys.Editor, error) {
 	r.given.needsEtcd = true
 	if err := s.Reconfigure(); err != nil {

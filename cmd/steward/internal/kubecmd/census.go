@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/history"
@@ -18,7 +20,7 @@ type censusOptions struct {
 	selection selection
 	top       int
 	point     command.PointOptions
-	objects   ObjectOptions
+	objects   source.Objects
 }
 
 func censusCommand() *command.Spec {
@@ -33,7 +35,7 @@ the current values, without etcd's history.` + objectDetails,
 		Flags: slices.Concat([]*command.Flag{
 			o.selection.namespaceFlag(),
 			command.Int(&o.top, "top", "`NUMBER` of types, namespaces and keys"),
-		}, o.point.Flags(), o.objects.Flags()),
+		}, o.point.Flags(), command.ObjectFlags(&o.objects)),
 		Uses: command.Reading | command.Spool, Infer: true,
 		Run: command.Searching(o.run),
 	}
@@ -44,34 +46,34 @@ type censusAnswer struct {
 	*history.Census
 }
 
-func (o *censusOptions) run(ctx context.Context, s *command.Session) (err error) {
-	command.BoundMemory()
+func (o *censusOptions) run(ctx context.Context, s *command.Call) (err error) {
+	session.BoundMemory()
 	if o.top < 1 || o.top > censusTopMax {
 		return s.Usage("--top %d: want 1 to %d", o.top, censusTopMax)
 	}
-	q, _, err := o.selection.parse(s.Call, "")
+	q, _, err := o.selection.parse(s, "")
 	if err != nil {
 		return err
 	}
-	at, err := o.point.Point(s.Call)
+	at, err := o.point.Point(s)
 	if err != nil {
 		return err
 	}
-	b, err := o.objects.openAt(ctx, s, at)
+	b, err := o.objects.OpenAt(ctx, s.Session, at)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
-	noteUnread(ctx, s.Call, b.Reader, q.Namespace)
+	noteUnread(ctx, s, b.Reader, q.Namespace)
 	census, err := history.TakeCensus(ctx, b.Reader, q.Namespace, o.top)
 	if err != nil {
 		return err
 	}
 	if census.Total.Objects == 0 {
-		return command.Wanting(hint.F("`{steward kube get namespaces %s}` lists the namespaces", o.objects.File.Args()),
+		return session.Wanting(hint.F("`{steward kube get namespaces %s}` lists the namespaces", o.objects.File.Args()),
 			"no objects found in namespace %q at revision %d", q.Namespace, b.Point.Revision)
 	}
 	err = s.Answer(censusAnswer{b.Point.Resolved(), census}, census.Print)
-	noteObjectProblems(s.Call, census.Problems, "")
+	noteObjectProblems(s, census.Problems, "")
 	return err
 }

@@ -17,9 +17,9 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
@@ -34,10 +34,10 @@ type diffOptions struct {
 	selection    selection
 	fields       diff.Options
 	point        command.PointOptions // the arguments name the rest
-	objects      ObjectOptions
+	objects      source.Objects
 	api          api.Options
 	fromTimeline string
-	historyFile  fromfile.Options // the last side that is not live, if that is a file
+	historyFile  source.File // the last side that is not live, if that is a file
 
 	events, leases, summary, direct bool
 }
@@ -60,7 +60,7 @@ server, or from etcd with --direct or if no kubeconfig exists. --from-file stand
 Exits with 0 if nothing differs, with 3 if something does or neither side has the namespace, and with 1 if
 a type could not be listed.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube diff -15m live"},
-		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
+		Flags: slices.Concat(o.selection.flags(session.ChangesNothing), []*command.Flag{
 			command.Bool(&o.fields.Content, "content", "ignore UIDs, and what Kubernetes generates"),
 			command.Bool(&o.events, "events", "also compare events"),
 			command.Bool(&o.leases, "leases", "also compare leases"),
@@ -69,7 +69,7 @@ a type could not be listed.` + apiDetails + objectDetails,
 			command.String(&o.point.Timeline, "timeline", "`TIMELINE` of A and B, if there are several"),
 			command.String(&o.fromTimeline, "from-timeline", "`TIMELINE` of A, if it is not that of B"),
 			o.point.WithoutFlag(),
-		}, fieldFlags(&o.fields), apiFlags(&o.api), o.objects.Flags()),
+		}, fieldFlags(&o.fields), apiFlags(&o.api), command.ObjectFlags(&o.objects)),
 		Uses: command.Reading | command.Etcd | command.Spool, Infer: true,
 		Run: command.Searching(o.run),
 	}
@@ -84,15 +84,15 @@ func fieldFlags(o *diff.Options) []*command.Flag {
 	}
 }
 
-func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
-	platform.SetHeapLimit(2 * command.StreamMemory)
-	if err := o.completeArguments(s.Call); err != nil {
+func (o *diffOptions) run(ctx context.Context, s *command.Call) (err error) {
+	platform.SetHeapLimit(2 * session.StreamMemory)
+	if err := o.completeArguments(s); err != nil {
 		return err
 	}
 	if o.fields.Content && (o.fields.Status || o.fields.Metadata) {
 		return s.Usage("--content cannot be combined with --status or --metadata")
 	}
-	q, types, err := o.selection.parse(s.Call, s.Arg(2))
+	q, types, err := o.selection.parse(s, s.Arg(2))
 	if err != nil {
 		return err
 	}
@@ -101,11 +101,11 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := o.openSides(ctx, s, d); err != nil {
 		return err
 	}
-	noteUnread(ctx, s.Call, d.First, q.Namespace)
+	noteUnread(ctx, s, d.First, q.Namespace)
 	if q.Types, err = resolveTypes(ctx, d.First, d.Discover, types); err != nil {
 		return err
 	}
-	o.selection.noteDefaultNamespace(s.Call, o.api, q)
+	o.selection.noteDefaultNamespace(s, o.api, q)
 	c := &diff.Comparison{Options: o.fields, Query: q, Events: o.events, Leases: o.leases}
 	// The summary comes first, so the objects wait in a file.
 	spool, err := rebuild.NewScratchDir(d.Repo.View.Scratch, 0)
@@ -115,7 +115,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	defer spool.Remove(&err)
 	spool.Unlink()
 	w := bufio.NewWriter(spool.File)
-	c.Each = objectWriter(s.Call, w, o.summary)
+	c.Each = objectWriter(s, w, o.summary)
 	if err := d.Compare(ctx, c); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 		return err
 	}
 	found, objects := c.Summary(), io.NewSectionReader(spool.File, 0, math.MaxInt64)
-	if err := printDifferences(ctx, s.Call, d, found, objects); err != nil {
+	if err := printDifferences(ctx, s, d, found, objects); err != nil {
 		return err
 	}
 	if found.Compared == 0 && len(found.Gaps) == 0 && q.Name == "" && inNamespace(q) {
@@ -135,7 +135,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 		s.Note("to compare without new UIDs and generated objects: %s",
 			hint.F("{%s --content}", s.Again(&o.fields.Status, &o.fields.Metadata, &o.objects.File.Name)))
 	}
-	return diffVerdict(s.Call, c.Query, found, o.historyFile)
+	return diffVerdict(s, c.Query, found, o.historyFile)
 }
 
 // checkNamespace fails if neither side has a namespace: a mistyped one would have no differences.
@@ -149,7 +149,7 @@ func checkNamespace(ctx context.Context, d *keys.ObjectSides, name string) error
 	if err := d.Compare(ctx, c); err != nil || c.Summary().Compared > 0 {
 		return err
 	}
-	return command.Wanting(cmp.Or(advice, "check its name"), "namespace %q not found on either side", name)
+	return session.Wanting(cmp.Or(advice, "check its name"), "namespace %q not found on either side", name)
 }
 
 // objectWriter returns a function that writes the lines of an object in the format that the flags choose.
@@ -204,7 +204,7 @@ func printDifferences(ctx context.Context, c *command.Call, d *keys.ObjectSides,
 }
 
 // diffVerdict returns nil only if everything was compared and nothing differs.
-func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history fromfile.Options) error {
+func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history source.File) error {
 	where := ""
 	if inNamespace(q) {
 		where = " in namespace " + q.Namespace
@@ -222,13 +222,13 @@ func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history fro
 		return fail.New(fail.Failed, fmt.Errorf("%s, and %s could not be listed", differ,
 			term.Counted(len(found.Gaps), "type", "types")), directHint(found.Gaps[0].Err))
 	case unreadable > 0:
-		return command.Wanting("pass --encryption-config FILE for a missing key, or --direct for an unserved type",
+		return session.Wanting("pass --encryption-config FILE for a missing key, or --direct for an unserved type",
 			"%s, and %d cannot be compared", differ, unreadable)
 	case found.Total.Sum() > 0:
 		if found.Total.Removed > 0 && history.Name == "" {
 			c.Note("to list deletions with the commands that undo them: %s", hint.F("{steward kube history --deleted}"))
 		}
-		return command.Wanting(
+		return session.Wanting(
 			hint.F("`{steward kube history TYPE/NAME -n NAMESPACE %s}` shows who changed an object and when", history.Args()),
 			"%s", differ)
 	case found.Compared == 0 && q.Name != "":
@@ -277,8 +277,8 @@ func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *side,
 		return nil, c.Usage("revision %s: want 1 or more", arg)
 	case notNumber == nil:
 		p.Revision = object.Revision(number)
-	case command.BackupID(arg) != point.Newest:
-		if p.Time, err = command.ParseWhen(arg, time.Now()); err != nil && fromfile.Names(arg) {
+	case source.BackupID(arg) != point.Newest:
+		if p.Time, err = command.ParseWhen(arg, time.Now()); err != nil && source.NamesFile(arg) {
 			return &side{file: arg}, nil
 		} else if err != nil {
 			return nil, fail.Hint(err, "pass live, newest, a revision, a backup ID, a file, or a time: "+command.WhenHint)
@@ -312,8 +312,8 @@ func (o *diffOptions) parseSides(c *command.Call) (a, b *side, err error) {
 }
 
 // openSides opens the sides that the command line names. It finds both before anything is downloaded.
-func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys.ObjectSides) error {
-	from, to, err := o.parseSides(s.Call)
+func (o *diffOptions) openSides(ctx context.Context, s *command.Call, d *keys.ObjectSides) error {
+	from, to, err := o.parseSides(s)
 	if err != nil {
 		return err
 	}
@@ -321,12 +321,12 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys
 	if d.LiveFirst = from == nil; d.LiveFirst {
 		from, to, labels = to, nil, [2]string{"to", "from"}
 	}
-	o.historyFile = fromfile.Options{Name: cmp.Or(to, from).file, SkipHashCheck: o.objects.File.SkipHashCheck}
+	o.historyFile = source.File{Name: cmp.Or(to, from).file, SkipHashCheck: o.objects.File.SkipHashCheck}
 	q := source.Read(from.Point)
 	if to != nil && to.file == "" { // an older copy must not stand in for the later side
 		q.Point = to.Point
 	}
-	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, q, from.file, o.historyFile.Name); err != nil {
+	if d.Repo, d.Other, err = o.objects.OpenRepos(ctx, s.Session, q, from.file, o.historyFile.Name); err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from.Point)
@@ -335,7 +335,7 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *keys
 	}
 	d.From = a.Resolved()
 	s.NotePoint(labels[0]+" ", d.From)
-	search := source.Search{Call: s.Call, Repo: d.Repo, With: func(flags ...string) hint.Text {
+	search := source.Search{Session: s.Session, Repo: d.Repo, With: func(flags ...string) hint.Text {
 		rest := s.RepeatAll(&o.fromTimeline, &o.point.Timeline, &o.direct, &o.api.Kubeconfig, &o.api.Context)
 		return hint.F("{steward kube diff %d newest %s %s %s}", a.Revision, s.Arguments[2:], rest, flags)
 	}}
@@ -363,10 +363,10 @@ func hintArguments(err error) error {
 }
 
 // openCluster opens a restore point and the live cluster.
-func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *keys.ObjectSides,
+func (o *diffOptions) openCluster(ctx context.Context, s *command.Call, d *keys.ObjectSides,
 	a *point.Located, label string,
 ) error {
-	if !o.direct && (!s.Given(&s.Flags.Endpoints) || s.Given(&o.api.Kubeconfig, &o.api.Context)) {
+	if !o.direct && (!s.IsSet(session.Endpoints) || s.Given(&o.api.Kubeconfig, &o.api.Context)) {
 		client, err := api.Connect(o.api)
 		if err == nil {
 			s.NoteLiveSide(label+" the API server at "+client.Server(), nil)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -21,7 +23,7 @@ import (
 type getOptions struct {
 	selection selection
 	point     command.PointOptions
-	objects   ObjectOptions
+	objects   source.Objects
 	output    history.PrintOptions
 }
 
@@ -39,30 +41,30 @@ namespace "default". Without a TYPE it prints all types.` + objectDetails,
 			"steward kube get secret/db -n shop -o jsonpath='{.data.password}'",
 			"steward kube get -A -l app=web -o name",
 		},
-		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
+		Flags: slices.Concat(o.selection.flags(session.ChangesNothing), []*command.Flag{
 			command.Bool(&o.output.NoHeaders, "no-headers", "print tables without their titles"),
 			command.Bool(&o.output.Labels, "show-labels", "add the labels to tables"),
 			command.Bool(&o.output.ManagedFields, "show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
-		}, o.point.Flags(), o.objects.Flags()),
+		}, o.point.Flags(), command.ObjectFlags(&o.objects)),
 		Uses: command.Reading | command.ObjectFormats | command.Spool, Infer: true,
 		Run: command.Searching(o.run),
 	}
 }
 
-func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
-	command.BoundMemory()
-	if err := o.chooseOutput(s.Call); err != nil {
+func (o *getOptions) run(ctx context.Context, s *command.Call) (err error) {
+	session.BoundMemory()
+	if err := o.chooseOutput(s); err != nil {
 		return err
 	}
-	queries, types, err := o.selection.parseSeveral(s.Call)
+	queries, types, err := o.selection.parseSeveral(s)
 	if err != nil {
 		return err
 	}
-	at, err := o.point.Point(s.Call)
+	at, err := o.point.Point(s)
 	if err != nil {
 		return err
 	}
-	b, err := o.objects.openAt(ctx, s, at)
+	b, err := o.objects.OpenAt(ctx, s.Session, at)
 	if err != nil {
 		return err
 	}
@@ -70,7 +72,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 	for i := range queries {
 		q := &queries[i]
 		if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types[i]); len(q.Types) == 0 {
-			noteUnread(ctx, s.Call, b.Reader, q.Namespace)
+			noteUnread(ctx, s, b.Reader, q.Namespace)
 		}
 		if err != nil {
 			return err
@@ -79,15 +81,15 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 			q.Namespace = "default"
 		}
 	}
-	o.selection.noteDefaultNamespace(s.Call, api.Options{}, queries...)
+	o.selection.noteDefaultNamespace(s, api.Options{}, queries...)
 	l, err := history.PrintEach(ctx, s.Bars.Beside(s.Stdout), b.Reader, queries, o.output)
 	if err != nil {
 		return err
 	}
-	noteObjectProblems(s.Call, l.Problems, fail.HintOf(l.FirstUnread))
+	noteObjectProblems(s, l.Problems, fail.HintOf(l.FirstUnread))
 	switch {
 	case l.Unread > 0:
-		return command.Wanting(fail.AdviceOf(l.FirstUnread), "%s cannot be read",
+		return session.Wanting(fail.AdviceOf(l.FirstUnread), "%s cannot be read",
 			term.Counted(l.Unread, "object", "objects"))
 	case len(l.Unmatched) > 0:
 		for _, q := range l.Unmatched[1:] {
@@ -167,5 +169,5 @@ func explainNoMatch(ctx context.Context, b *keys.Objects, q kube.Query) error {
 	case elsewhere && q.Namespace != "":
 		advice = "-A finds matches in other namespaces; " + advice
 	}
-	return command.Wanting(advice, "%s at revision %d", message, b.Point.Revision)
+	return session.Wanting(advice, "%s at revision %d", message, b.Point.Revision)
 }

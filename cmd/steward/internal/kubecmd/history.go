@@ -11,8 +11,9 @@ import (
 
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/keys"
@@ -26,14 +27,14 @@ type historyOptions struct {
 	selection selection
 	fields    diff.Options
 	span      command.SpanOptions
-	objects   ObjectOptions
+	objects   source.Objects
 	deleted   bool
 	since     string
 }
 
 func historyCommand() *command.Spec {
 	o := new(historyOptions)
-	selecting := o.selection.flags(command.ChangesNothing)
+	selecting := o.selection.flags(session.ChangesNothing)
 	return &command.Spec{
 		Name: "history", Summary: "show who changed an object and how, or what was deleted", Args: "[TYPE/NAME]",
 		Usage: "steward kube history TYPE/NAME | -n NAMESPACE | --deleted [flags]",
@@ -62,21 +63,21 @@ unless you pass -n or -A.` + objectDetails,
 			command.Bool(&o.deleted, "deleted", "list deletions, with the commands that undo them"),
 			command.String(&o.since, "since", "begin this `DURATION` ago, as in 2h, or at a time"),
 		}, selecting[:1], command.Rare(selecting[1:]...),
-			fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
+			fieldFlags(&o.fields), o.span.Flags(), command.ObjectFlags(&o.objects)),
 		Uses: command.Reading | command.Spool, Infer: true,
 		Run: command.Searching(o.run),
 	}
 }
 
-func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
-	command.BoundMemory()
-	q, types, err := o.selection.parse(s.Call, s.Arg(0))
+func (o *historyOptions) run(ctx context.Context, s *command.Call) error {
+	session.BoundMemory()
+	q, types, err := o.selection.parse(s, s.Arg(0))
 	switch {
 	case err != nil:
 		return err
 	case o.deleted:
 		return o.listDeletions(ctx, s, history.Selection{Query: q, Types: types})
-	case len(o.selection.words(s.Call)) == 0:
+	case len(o.selection.words(s)) == 0:
 		return s.Usage("missing argument: TYPE/NAME, -n NAMESPACE, or --deleted")
 	case q.Name == "":
 		return o.listEdits(ctx, s, q, types)
@@ -91,16 +92,16 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	notePeriod(s.Call, period)
-	l := &versionList{historyOptions: o, call: s.Call, query: q, types: types}
-	l.out = command.NewStream(s.Call, period.Newest(), "versions", versionText(period, s.Page().Wide),
+	notePeriod(s, period)
+	l := &versionList{historyOptions: o, call: s, query: q, types: types}
+	l.out = command.NewStream(s, period.Newest(), "versions", versionText(period, s.Page().Wide),
 		func(v versionRow) any { return v })
 	err = r.EachHistory(ctx, period, w.Until.Without,
 		func(h *keys.History) error { return l.addSpan(ctx, h) })
 	if err != nil {
 		return err
 	}
-	return o.conclude(ctx, s.Call, r, w, period, l.finish(period))
+	return o.conclude(ctx, s, r, w, period, l.finish(period))
 }
 
 // conclude names the history that was not searched.
@@ -108,15 +109,15 @@ func (o *historyOptions) conclude(ctx context.Context, c *command.Call, r *keys.
 	p *keys.Period, verdict error,
 ) error {
 	with := func(flags ...string) hint.Text { return hint.F("{steward kube history %s %s}", c.Arguments, flags) }
-	return source.Search{Call: c, Repo: r, With: with}.Conclude(ctx, w, p.Read, verdict,
-		append(o.span.Bounds(), &o.since)...)
+	return source.Search{Session: c.Session, Repo: r, With: with}.Conclude(ctx, w, p.Read, verdict,
+		c.RepeatAll(append(o.span.Bounds(), &o.since)...))
 }
 
 // openWindow opens the backups, and returns the part of their history that the flags ask for. A list of
 // recent edits or deletions begins a day ago by default.
-func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, recent string,
+func (o *historyOptions) openWindow(ctx context.Context, s *command.Call, recent string,
 ) (r *keys.Repo, w keys.Window, err error) {
-	w.Since, w.Until, err = o.span.PointsSince(s.Call, &o.since)
+	w.Since, w.Until, err = o.span.PointsSince(s, &o.since)
 	if err != nil {
 		return nil, w, err
 	}
@@ -127,7 +128,7 @@ func (o *historyOptions) openWindow(ctx context.Context, s *command.Session, rec
 		w.Since = keys.ApproximateStart(cmp.Or(w.Until.Time, now).Add(-deletedWithin))
 		s.Note("listing the %s since %s", recent, term.Time(w.Since.Time))
 	}
-	r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))
+	r, err = o.objects.OpenRepo(ctx, s.Session, source.Read(w.Until))
 	return r, w, err
 }
 
@@ -208,7 +209,7 @@ func (l *versionList) undoOf(v *diff.Version) string {
 	default:
 		return ""
 	}
-	return l.call.Complete(hint.F("{%s %s}", undo, l.objects.sourceFlags(l.call, &l.span.Last))).String()
+	return l.call.Complete(hint.F("{%s %s}", undo, sourceFlags(l.call, &l.objects, &l.span.Last))).String()
 }
 
 // followDeletion marks the version with which a deletion began. The one before "deleted" can be too late.
@@ -244,10 +245,10 @@ func (l *versionList) finish(p *keys.Period) error {
 	case l.out.N > 0:
 		return nil
 	case l.predecessor != nil:
-		return command.Wanting("leave out --since, --from-time and --from-revision to see its earlier versions",
+		return session.Wanting("leave out --since, --from-time and --from-revision to see its earlier versions",
 			"%s not changed after revision %d, up to %d", l.ref, l.predecessor.Revision, last)
 	}
-	return command.Wanting(
+	return session.Wanting(
 		hint.F("check the name and the namespace: {steward kube get %s -A %s %s}", l.ref.Type(), l.objects.File.Args(), c.CommonArgs()),
 		"%s not found in revisions %d to %d", l.ref, min(max(p.Read[0].Complete, 1), last), last)
 }
@@ -255,7 +256,7 @@ func (l *versionList) finish(p *keys.Period) error {
 // noteUndo prints the command that brings the object back, if the period ends without it.
 func (l *versionList) noteUndo(p *keys.Period) {
 	c, until := l.call, &l.span.Last
-	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), l.objects.sourceFlags(c, until))
+	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), sourceFlags(c, &l.objects, until))
 	toNewest := !c.Given(&until.ID, &until.Revision, &until.Time, &until.Timeline)
 	switch d := l.began; {
 	case d != nil && l.last.Change == diff.Deleted && toNewest &&
@@ -291,7 +292,7 @@ func versionText(p *keys.Period, wide bool) func(versionRow) string {
 }
 
 // listEdits prints the edits of all selected objects, the oldest first.
-func (o *historyOptions) listEdits(ctx context.Context, s *command.Session, q kube.Query, types string,
+func (o *historyOptions) listEdits(ctx context.Context, s *command.Call, q kube.Query, types string,
 ) error {
 	r, w, err := o.openWindow(ctx, s, "edits")
 	if err != nil {
@@ -302,9 +303,9 @@ func (o *historyOptions) listEdits(ctx context.Context, s *command.Session, q ku
 	if err != nil {
 		return err
 	}
-	notePeriod(s.Call, period)
-	source := o.objects.sourceFlags(s.Call, &o.span.Last)
-	out := command.NewStream(s.Call, period.Newest(), "edits", editText(period, s.Page().Wide),
+	notePeriod(s, period)
+	source := sourceFlags(s, &o.objects, &o.span.Last)
+	out := command.NewStream(s, period.Newest(), "edits", editText(period, s.Page().Wide),
 		func(v versionRow) any { return v })
 	var unknownType error
 	err = r.EachHistory(ctx, period, w.Until.Without, func(h *keys.History) error {
@@ -322,12 +323,12 @@ func (o *historyOptions) listEdits(ctx context.Context, s *command.Session, q ku
 		return errors.Join(err, unknownType)
 	}
 	err = out.End(command.Counted{Count: out.N})
-	o.selection.noteDefaultNamespace(s.Call, api.Options{}, q)
-	noteGaps(s.Call, period, "edits in a gap are not listed")
+	o.selection.noteDefaultNamespace(s, api.Options{}, q)
+	noteGaps(s, period, "edits in a gap are not listed")
 	if err == nil && out.N == 0 {
-		err = command.Wanting("--since DURATION reads further back, and --deleted lists deletions", "no edits found")
+		err = session.Wanting("--since DURATION reads further back, and --deleted lists deletions", "no edits found")
 	}
-	return o.conclude(ctx, s.Call, r, w, period, err)
+	return o.conclude(ctx, s, r, w, period, err)
 }
 
 func editText(p *keys.Period, wide bool) func(versionRow) string {

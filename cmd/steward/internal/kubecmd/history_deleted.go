@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -48,8 +49,8 @@ type deletionRow struct {
 	steps []string // the commands of Undo
 }
 
-func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, of history.Selection) error {
-	platform.SetHeapLimit(2 * command.StreamMemory)
+func (o *historyOptions) listDeletions(ctx context.Context, s *command.Call, of history.Selection) error {
+	platform.SetHeapLimit(2 * session.StreamMemory)
 	if s.Given(&o.fields.Status, &o.fields.Metadata, &o.fields.Secrets) {
 		return s.Usage("--deleted shows no fields: leave out --status, --metadata and --show-secrets")
 	}
@@ -67,10 +68,10 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 			return fail.New(fail.Usage, err, suggestType(found.Types, of.Types))
 		}
 	}
-	o.selection.noteDefaultNamespace(s.Call, api.Options{}, of.Query)
-	notePeriod(s.Call, found.Period)
+	o.selection.noteDefaultNamespace(s, api.Options{}, of.Query)
+	notePeriod(s, found.Period)
 	answer := deletionsAnswer{found.Spans, []deletionRow{}, found.Routine, found.Dropped, nil}
-	source := o.objects.sourceFlags(s.Call, &o.span.Last)
+	source := sourceFlags(s, &o.objects, &o.span.Last)
 	for _, d := range found.Deletions {
 		row := deletionRow{Deletion: d}
 		if d.Before > 0 {
@@ -85,7 +86,7 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 		if run = undoneTogether(run); len(run) < 2 {
 			continue
 		}
-		undo := burstCommand(run[len(run)-1], o.selection.words(s.Call))
+		undo := burstCommand(run[len(run)-1], o.selection.words(s))
 		row := burstRow{Undo: s.Complete(hint.F("{%s %s}", undo, source)).String(), newest: run[0]}
 		for _, d := range run {
 			row.Objects = append(row.Objects, d.Object)
@@ -95,12 +96,12 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 	if err := s.Answer(answer, answer.printRows); err != nil {
 		return err
 	}
-	noteUnlisted(ctx, s.Call, found)
+	noteUnlisted(ctx, s, found)
 	// A warning about a volume cannot wait, so a long list must not push it off the screen.
 	for _, w := range found.Warnings {
 		s.Warn("%s", w)
 	}
-	return o.conclude(ctx, s.Call, r, w, found.Period, o.deletionsVerdict(found, of.Query))
+	return o.conclude(ctx, s, r, w, found.Period, o.deletionsVerdict(found, of.Query))
 }
 
 func (o *historyOptions) deletionsVerdict(found *keys.Deletions, q kube.Query) error {
@@ -114,11 +115,11 @@ func (o *historyOptions) deletionsVerdict(found *keys.Deletions, q kube.Query) e
 	case len(found.Deletions) > 0:
 		return nil
 	case !inNamespace(q):
-		return command.Wanting(advice, "no deletions found")
+		return session.Wanting(advice, "no deletions found")
 	case !found.Exists(kube.Builtin("namespaces").Ref("", q.Namespace)):
-		return command.Wanting("check its name; "+advice, "namespace %q not found", q.Namespace)
+		return session.Wanting("check its name; "+advice, "namespace %q not found", q.Namespace)
 	}
-	return command.Wanting("-A searches all namespaces; "+advice, "no deletions found in namespace %q", q.Namespace)
+	return session.Wanting("-A searches all namespaces; "+advice, "no deletions found in namespace %q", q.Namespace)
 }
 
 // shortRef abbreviates the longest common names of types, so that a row fits the screen.

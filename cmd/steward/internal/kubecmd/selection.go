@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -26,9 +27,9 @@ func (o *selection) namespaceFlag() *command.Flag {
 
 // flags returns the flags for a command that has an effect on the objects. As in kubectl, an empty selector
 // lists all objects. It must not write all of them.
-func (o *selection) flags(effect command.Effect) []*command.Flag {
+func (o *selection) flags(effect session.Effect) []*command.Flag {
 	selector := command.String(&o.labels, "selector", "only these `LABELS`, as in app=web,tier!=cache").Alias("l")
-	if effect == command.ChangesNothing {
+	if effect == session.ChangesNothing {
 		selector = selector.MayBeEmpty()
 	}
 	everywhere := command.Bool(&o.everywhere, "all-namespaces", "objects in all namespaces").Alias("A")

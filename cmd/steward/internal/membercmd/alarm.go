@@ -2,12 +2,10 @@ package membercmd
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 
+	"etcd-steward/cmd/internal/operation/members"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
@@ -33,17 +31,17 @@ all requests. Exits with 3 if there are alarms.`,
 	}
 }
 
-func listAlarms(ctx context.Context, s *command.Session) error {
-	u, err := newMaintenance(ctx, s, "")
+func listAlarms(ctx context.Context, s *command.Call) error {
+	u, err := members.NewMaintenance(ctx, s.Session, "")
 	if err != nil {
 		return err
 	}
-	alarms := maintain.Alarms(u.view)
-	err = s.Answer(map[string]any{"alarms": alarms}, func(p *term.Page) { printAlarms(p, alarms) })
+	alarms := maintain.Alarms(u.View)
+	err = s.Answer(map[string]any{"alarms": alarms}, func(p *term.Page) { members.PrintAlarms(p, alarms) })
 	if err != nil || len(alarms) == 0 {
 		return err
 	}
-	return command.Wanting(alarmHint(alarms), "%s raised", term.Counted(len(alarms), "alarm is", "alarms are"))
+	return session.Wanting(alarmHint(alarms), "%s raised", term.Counted(len(alarms), "alarm is", "alarms are"))
 }
 
 // alarmHint is about CORRUPT first: nothing else works while it is raised.
@@ -54,26 +52,8 @@ func alarmHint(alarms []maintain.Alarm) hint.Text {
 	return hint.F("{steward nospace}")
 }
 
-func printAlarms(p *term.Page, alarms []maintain.Alarm) {
-	if len(alarms) == 0 {
-		p.Line("no alarms")
-		return
-	}
-	t := term.NewTable("kind", "member", "id", "note")
-	for _, a := range alarms {
-		note := ""
-		if a.Gone {
-			note = "its member was removed"
-		}
-		t.Row(a.Kind, a.Name, a.ID, note)
-	}
-	p.Table(t)
-}
-
-type disarmOptions struct{ kind, force string }
-
 func disarmCommand() *command.Spec {
-	o := new(disarmOptions)
+	o := new(members.DisarmOptions)
 	return &command.Spec{
 		Name: "disarm", Summary: "disarm alarms whose cause is fixed",
 		Help: `NOSPACE is disarmed if every database is below 90 % of its quota; steward nospace frees the space.
@@ -81,69 +61,32 @@ CORRUPT is disarmed if the hashes of all members are equal. Alarms of removed me
 others.`,
 		Examples: []string{"steward alarm disarm", "steward alarm disarm --kind NOSPACE"},
 		Flags: []*command.Flag{
-			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"),
-			maintenanceForceFlag(&o.force),
+			command.String(&o.Kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"),
+			maintenanceForceFlag(&o.Force),
 		},
-		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem, Preserves: true,
-		Run: o.run,
+		Uses: command.Etcd | command.DryRun, Operation: members.DisarmOperation, Preserves: true,
+		Run: func(ctx context.Context, s *command.Call) error { return members.Disarm(ctx, s.Session, *o) },
 	}
 }
 
-func (o *disarmOptions) run(ctx context.Context, s *command.Session) error {
-	kind := strings.ToUpper(o.kind)
-	if kind != "" && kind != "NOSPACE" && kind != "CORRUPT" {
-		return s.Usage("--kind %s: want NOSPACE or CORRUPT", o.kind)
-	}
-	u, err := newMaintenance(ctx, s, o.force)
-	if err != nil {
-		return err
-	}
-	if u.view, err = u.etcd.LookForDisarm(ctx); err != nil {
-		return err
-	}
-	alarms := append([]maintain.Alarm{}, maintain.Alarms(u.view)...)
-	alarms = slices.DeleteFunc(alarms, func(a maintain.Alarm) bool { return kind != "" && a.Kind != kind })
-	title := "disarmed:"
-	if s.Flags.DryRun {
-		title = "would disarm:"
-	}
-	if len(alarms) > 0 {
-		if err := u.requirePassed(maintain.GatesOfDisarm(u.view, alarms)); err != nil {
-			return err
-		}
-		if !s.Flags.DryRun {
-			if err := u.disarm(ctx, alarms); err != nil {
-				return err
-			}
-		}
-	}
-	return s.Answer(disarmAnswer{Disarmed: alarms, DryRun: s.Flags.DryRun}, func(p *term.Page) {
-		if len(alarms) > 0 {
-			p.Line("%s", title)
-		}
-		printAlarms(p, alarms)
-	})
-}
+// Nospace returns `steward nospace`.
+func Nospace() *command.Spec {
+	o := new(members.NospaceOptions)
+	return &command.Spec{
+		Name: "nospace", Summary: "free space in a full etcd, so that it accepts writes again",
+		Help: `Prints the plan and asks. Then it takes a backup, removes old revisions, defragments one member after
+the other, and disarms the NOSPACE alarm. No key is removed. An interrupted run can be repeated.`,
+		Details: `Revisions that the change log lacks are kept. The alarm is disarmed once every database is below
+90 % of its quota. A lease then proves that writes are accepted.
 
-type disarmAnswer struct {
-	Disarmed []maintain.Alarm `json:"disarmed"`
-	DryRun   bool             `json:"dry_run"`
-}
-
-// disarm disarms alarms, and checks that they are not raised again at once.
-func (u *maintenance) disarm(ctx context.Context, alarms []maintain.Alarm) error {
-	if err := u.etcd.Disarm(ctx, u.view, alarms); err != nil {
-		return err
+If the keys themselves fill the quota, it shows which prefixes are the largest (exit code 3): delete keys, or
+raise --quota-backend-bytes.`,
+		Examples: []string{"steward nospace --dry-run", "steward nospace --yes"},
+		Flags: []*command.Flag{
+			command.Bool(&o.NoBackup, "no-backup", "take no backup first"),
+			pauseFlag(&o.Pause).DefaultText("none: no writes are served anyway"), maintenanceForceFlag(&o.Force),
+		},
+		Uses: command.Changing | command.Spool | command.DryRun, Operation: members.NospaceOperation,
+		Run: func(ctx context.Context, s *command.Call) error { return members.FreeSpace(ctx, s.Session, *o) },
 	}
-	v, err := u.etcd.Look(ctx)
-	if err != nil {
-		return err
-	}
-	for _, a := range maintain.Alarms(v) {
-		if slices.Contains(alarms, a) {
-			return fail.Hint(fmt.Errorf("alarm %s of %s was raised again", a.Kind, a.Name),
-				hint.F("fix its cause first: {steward nospace}, or {steward health}"))
-		}
-	}
-	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/operation/members"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
@@ -42,7 +44,7 @@ minutes.`,
 				DefaultText(fmt.Sprint(maintain.DefaultKeep)),
 			maintenanceForceFlag(&o.force),
 		},
-		Uses: command.Store | command.Etcd | command.DryRun, Changes: command.ChangesSystem,
+		Uses: command.Store | command.Etcd | command.DryRun, Changes: session.ChangesSystem,
 		Run: o.run,
 	}
 }
@@ -56,30 +58,30 @@ type compactAnswer struct {
 	Done bool `json:"done"`
 }
 
-func (o *compactOptions) run(ctx context.Context, s *command.Session) error {
-	rule, age, err := o.parseRule(s.Call)
+func (o *compactOptions) run(ctx context.Context, s *command.Call) error {
+	rule, age, err := o.parseRule(s)
 	if err != nil {
 		return err
 	}
-	u, err := newMaintenance(ctx, s, o.force)
+	u, err := members.NewMaintenance(ctx, s.Session, o.force)
 	if err != nil {
 		return err
 	}
-	if rule.Recorded, err = u.recordedThrough(ctx); err != nil {
+	if rule.Recorded, err = u.RecordedThrough(ctx); err != nil {
 		return err
 	}
 	if age > 0 {
-		if rule.Revision, err = u.revisionAt(ctx, time.Now().Add(-age)); err != nil {
+		if rule.Revision, err = revisionAt(ctx, u, time.Now().Add(-age)); err != nil {
 			return err
 		}
 	}
-	p, gates := maintain.PlanCompact(u.view, rule)
-	if err := u.requirePassed(gates); err != nil {
+	p, gates := maintain.PlanCompact(u.View, rule)
+	if err := u.RequirePassed(gates); err != nil {
 		return err
 	}
 	out := compactAnswer{DryRun: s.Flags.DryRun, Compact: p, Recorded: rule.Recorded}
 	if p.Revision > 0 && !out.DryRun {
-		if out.Done, err = u.etcd.Compact(ctx, u.view, p.Revision); err != nil {
+		if out.Done, err = u.Etcd.Compact(ctx, u.View, p.Revision); err != nil {
 			return err
 		}
 	}
@@ -113,7 +115,7 @@ func (o *compactOptions) parseRule(c *command.Call,
 }
 
 // revisionAt returns the newest revision at a time, by the change log.
-func (u *maintenance) revisionAt(ctx context.Context, at time.Time) (int64, error) {
+func revisionAt(ctx context.Context, u *members.Maintenance, at time.Time) (int64, error) {
 	if u.Config.Store == "" {
 		return 0,
 			fail.New(fail.Usage, errors.New(
@@ -129,7 +131,7 @@ func (u *maintenance) revisionAt(ctx context.Context, at time.Time) (int64, erro
 		return 0, err
 	}
 	l, err := point.Locate(ctx, r, point.Point{Time: at}, point.Options{Identities: ids})
-	if err == nil && uint64(l.Timeline.Cluster) != u.view.Agreed().ClusterID {
+	if err == nil && uint64(l.Timeline.Cluster) != u.View.Agreed().ClusterID {
 		err = fmt.Errorf("the change log of that time is of another cluster, %s", l.Timeline.Cluster)
 	}
 	if err != nil {

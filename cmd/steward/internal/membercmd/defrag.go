@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/members"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
@@ -40,7 +41,7 @@ The disk must have room for the data in use and 10 % more. That is checked on th
 			command.String(&o.minFragmentation, "min-fragmentation", "skip files with a smaller `SHARE` of free pages"),
 			pauseFlag(&o.pause), maintenanceForceFlag(&o.force),
 		},
-		Uses: command.Store | command.Etcd | command.Asking | command.DryRun, Changes: command.ChangesSystem,
+		Uses: command.Store | command.Etcd | command.Asking | command.DryRun, Changes: session.ChangesSystem,
 		Preserves: true,
 		Run:       o.run,
 	}
@@ -76,22 +77,22 @@ func (o *defragOptions) parseRule(c *command.Call) (maintain.Rule, error) {
 	return r, nil
 }
 
-func (o *defragOptions) run(ctx context.Context, s *command.Session) error {
-	rule, err := o.parseRule(s.Call)
+func (o *defragOptions) run(ctx context.Context, s *command.Call) error {
+	rule, err := o.parseRule(s)
 	if err != nil {
 		return err
 	}
-	u, err := newMaintenance(ctx, s, o.force)
+	u, err := members.NewMaintenance(ctx, s.Session, o.force)
 	if err != nil {
 		return err
 	}
 	out := defragAnswer{
-		DryRun: s.Flags.DryRun, Defrag: maintain.PlanDefrag(u.view, rule), Done: []maintain.Done{},
+		DryRun: s.Flags.DryRun, Defrag: maintain.PlanDefrag(u.View, rule), Done: []maintain.Done{},
 	}
-	free := u.etcd.Space()
-	gates := maintain.GatesOfDefrag(u.view, out.Defrag, free)
+	free := u.Etcd.Space()
+	gates := maintain.GatesOfDefrag(u.View, out.Defrag, free)
 	if len(out.Steps) > 0 {
-		if err := u.requirePassed(gates); err != nil {
+		if err := u.RequirePassed(gates); err != nil {
 			return err
 		}
 	}
@@ -110,8 +111,8 @@ func (o *defragOptions) run(ctx context.Context, s *command.Session) error {
 			return err
 		}
 	}
-	err = u.exclusively(ctx, func() error {
-		done, err := u.etcd.Defrag(ctx, out.Defrag, maintain.Options{
+	err = u.Exclusively(ctx, func() error {
+		done, err := u.Etcd.Defrag(ctx, out.Defrag, maintain.Options{
 			Pause: o.pause, Force: o.force, Known: gates,
 		})
 		out.Done = append(out.Done, done...)
@@ -123,12 +124,7 @@ func (o *defragOptions) run(ctx context.Context, s *command.Session) error {
 	for _, d := range out.Done {
 		s.Note("already done: %s, %s before, %s after", d.Name, term.Bytes(d.Before), term.Bytes(d.After))
 	}
-	return withHint(err, hint.F("{steward health}; then repeat the command: it skips members that are done"))
-}
-
-// withHint adds a hint to an error that has none.
-func withHint(err error, advice hint.Text) error {
-	return fail.Hint(err, command.AdviceFor(err).Or(advice))
+	return members.WithHint(err, hint.F("{steward health}; then repeat the command: it skips members that are done"))
 }
 
 func (a defragAnswer) printResult(p *term.Page) {
@@ -155,4 +151,12 @@ func (a defragAnswer) printResult(p *term.Page) {
 		t.Row(l.Name, "skipped", "", "", "", "", l.Why)
 	}
 	p.Table(t)
+}
+
+func maintenanceForceFlag(reason *string) *command.Flag {
+	return command.String(reason, "force", "override soft preconditions, for this `REASON`")
+}
+
+func pauseFlag(pause *time.Duration) *command.Flag {
+	return command.Duration(pause, "pause", "`DURATION` between two members")
 }

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -19,11 +20,11 @@ func enableAuthCommand() *command.Spec {
 		Name: "enable-auth", Summary: "turn etcd's authentication on, unless it is on",
 		Help:     "While it is off, the user root gets the given password. Unlike etcdctl's steps, this can be repeated.",
 		Examples: []string{"steward member enable-auth --user root --password-file FILE"},
-		Uses:     command.Etcd, Changes: command.ChangesSystem, Run: enableAuth,
+		Uses:     command.Etcd, Changes: session.ChangesSystem, Run: enableAuth,
 	}
 }
 
-func enableAuth(ctx context.Context, s *command.Session) error {
+func enableAuth(ctx context.Context, s *command.Call) error {
 	access, err := s.Access()
 	if err != nil {
 		return err

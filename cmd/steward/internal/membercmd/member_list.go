@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -37,7 +38,7 @@ type listedMembers struct {
 	Silent []string `json:"silent_endpoints,omitempty"`
 }
 
-func runMemberList(ctx context.Context, s *command.Session) error {
+func runMemberList(ctx context.Context, s *command.Call) error {
 	access, err := s.ReadAccess()
 	if err != nil {
 		return err
@@ -77,7 +78,7 @@ func runMemberList(ctx context.Context, s *command.Session) error {
 	if err := s.Answer(l, func(p *term.Page) { l.printTable(p, time.Now()) }); err != nil || trouble == nil {
 		return err
 	}
-	return command.Answered(trouble)
+	return session.Answered(trouble)
 }
 
 func (l listedMembers) printTable(p *term.Page, now time.Time) {

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/internal/operation/members"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
@@ -48,12 +51,12 @@ command only stores the plan, and prints the command for all masters.`,
 			plancmd.ForceFlag(&o.force),
 		},
 		Uses:    command.Changing | command.State | command.DryRun,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		Run:     o.run,
 	}
 }
 
-func (o *upgradePlanOptions) run(ctx context.Context, s *command.Session) error {
+func (o *upgradePlanOptions) run(ctx context.Context, s *command.Call) error {
 	if !s.Given(&o.to) {
 		return s.Usage("missing flag: --to VERSION")
 	}
@@ -64,15 +67,15 @@ func (o *upgradePlanOptions) run(ctx context.Context, s *command.Session) error 
 	if err := upgrade.CheckTarget(to); err != nil {
 		return err
 	}
-	all, err := plancmd.Open(ctx, s)
+	all, err := plans.Open(ctx, s.Session)
 	if err != nil {
 		return err
 	}
-	m, err := newMemberChange(all, host.Other)
+	m, err := members.NewChange(all, host.Other)
 	if err != nil {
 		return err
 	}
-	from, err := m.survey(ctx, host.Other, o.force)
+	from, err := m.Survey(ctx, host.Other, members.Options{Force: o.force})
 	if err != nil {
 		return err
 	}
@@ -96,7 +99,7 @@ func (o *upgradePlanOptions) run(ctx context.Context, s *command.Session) error 
 
 type upgradeRunOptions struct {
 	source upgrade.Source
-	join   plancmd.JoinOptions
+	join   plans.JoinOptions
 }
 
 func upgradeRunCommand() *command.Spec {
@@ -118,22 +121,22 @@ After a crash, an error or Ctrl-C, the same command resumes; this machine rememb
 			command.String(&o.source.Command, "install-command",
 				"shell `COMMAND` that installs etcd $"+upgrade.VersionVariable),
 			command.Bool(&o.source.Manual, "by-hand", "ask for the new etcd, although an earlier run had another flag"),
-			o.join.CodeFlag(),
+			plancmd.CodeFlag(&o.join),
 		},
 		Uses:    command.Changing | command.Spool | command.State,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		Run:     o.run,
 	}
 }
 
-func (o *upgradeRunOptions) run(ctx context.Context, s *command.Session) error {
-	source, err := o.checkedSource(s.Call) // before any request
+func (o *upgradeRunOptions) run(ctx context.Context, s *command.Call) error {
+	source, err := o.checkedSource(s) // before any request
 	if err != nil {
 		return err
 	}
 	id := s.Arg(0)
 	if id == "" {
-		all, err := plancmd.Open(ctx, s)
+		all, err := plans.Open(ctx, s.Session)
 		if err != nil {
 			return err
 		}
@@ -142,18 +145,18 @@ func (o *upgradeRunOptions) run(ctx context.Context, s *command.Session) error {
 		}
 		if p := all.LastDone(ctx, upgrade.Kind); id == "" && p != nil {
 			s.Note("for another upgrade, first: %s", hint.F("{steward member upgrade plan --to VERSION}"))
-			return plancmd.AnswerReached(s, "the last plan is done: "+p.Title)
+			return plans.AnswerReached(s.Session, "the last plan is done: "+p.Title)
 		}
 	}
 	if id == "" {
 		return fail.New(fail.Usage, errors.New("no upgrade is planned"),
 			hint.F("{steward member upgrade plan --to VERSION}"))
 	}
-	if err := plancmd.CheckID(id, upgrade.Kind); err != nil {
+	if err := plans.CheckID(id, upgrade.Kind); err != nil {
 		return err
 	}
 	kind := upgradeKind{source: source}
-	j, err := plancmd.Join(ctx, s, id, o.join, kind)
+	j, err := plans.Join(ctx, s.Session, id, o.join, kind)
 	if err != nil {
 		return err
 	}
@@ -179,21 +182,21 @@ func (o *upgradeRunOptions) checkedSource(c *command.Call) (s upgrade.Source, er
 }
 
 // UpgradeKind returns the kind of the plans that change etcd's version.
-func UpgradeKind() plancmd.Kind { return upgradeKind{} }
+func UpgradeKind() plans.Kind { return upgradeKind{} }
 
 type upgradeKind struct {
-	plancmd.Base
+	plans.Base
 	source upgrade.Source // zero for the one that this machine remembers
 }
 
 func (upgradeKind) Owns(name string) bool { return name == upgrade.Kind }
 
 // Party leaves it to joinPart, for which "" is the party of this machine's member.
-func (upgradeKind) Party(*plancmd.Joined) (string, error) { return "", nil }
+func (upgradeKind) Party(*plans.Joined) (string, error) { return "", nil }
 
 // joinPart gives the runner the actions of a party. The caller closes the part.
-func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgrade.Part, error) {
-	if err := plancmd.InferEtcd(j.Session, j.Plan); err != nil {
+func (k upgradeKind) joinPart(j *plans.Joined, party string) (*upgrade.Part, error) {
+	if err := plans.InferEtcd(j.Session, j.Plan); err != nil {
 		return nil, err
 	}
 	access, err := j.Access()
@@ -207,7 +210,7 @@ func (k upgradeKind) joinPart(j *plancmd.Joined, party string) (*upgrade.Part, e
 	return site.Join(j.Runner, j.Plan, party)
 }
 
-func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
+func (k upgradeKind) Run(ctx context.Context, j *plans.Joined, party string) error {
 	part, err := k.joinPart(j, party)
 	if err != nil {
 		return err
@@ -219,7 +222,7 @@ func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) e
 			return err
 		}
 		if err := j.Preview(func(page *term.Page) {
-			plancmd.PrintPlan(page, j.Plan, k)
+			plans.PrintPlan(page, j.Plan, k)
 			page.Line("")
 			for _, line := range lines {
 				page.Line("here: %s", line)
@@ -242,7 +245,7 @@ func (k upgradeKind) Run(ctx context.Context, j *plancmd.Joined, party string) e
 	return j.ShowStatus(ctx, j.Plan.ID)
 }
 
-func (k upgradeKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost) error {
+func (k upgradeKind) Rollback(ctx context.Context, j *plans.Joined, party string, lost plans.Lost) error {
 	part, err := k.joinPart(j, party)
 	if err != nil {
 		return err

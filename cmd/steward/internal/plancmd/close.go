@@ -4,17 +4,19 @@ import (
 	"context"
 	"fmt"
 
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
 
 type closeOptions struct {
-	kinds  []Kind
+	kinds  []plans.Kind
 	reason string
 }
 
-func closeCommand(kinds []Kind) *command.Spec {
+func closeCommand(kinds []plans.Kind) *command.Spec {
 	o := &closeOptions{kinds: kinds}
 	return &command.Spec{
 		Name: "close", Args: "PLAN", Summary: "abandon an unfinished plan without undoing it",
@@ -26,18 +28,18 @@ instead.`,
   --force "m4 burned down; m2 was cleaned up by hand"`},
 		Flags:   []*command.Flag{command.String(&o.reason, "force", "`REASON`, which is recorded in the plan")},
 		Uses:    command.Store | command.State,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		Run:     o.run,
 	}
 }
 
-func (o *closeOptions) run(ctx context.Context, s *command.Session) error {
+func (o *closeOptions) run(ctx context.Context, s *command.Call) error {
 	id := s.Arg(0)
 	if o.reason == "" {
 		return fail.New(fail.Usage, fmt.Errorf("abandoning plan %s needs a reason", id),
 			hint.F("--force REASON; or undo it: {steward plan rollback %s}", id))
 	}
-	all, err := Find(ctx, s)
+	all, err := plans.Find(ctx, s.Session)
 	if err != nil {
 		return err
 	}
@@ -46,7 +48,7 @@ func (o *closeOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	s.Note("plan %s is abandoned", id)
 	if p, err := all.Store.Load(ctx, id); err == nil {
-		if err := kindOf(p, o.kinds).AfterClose(ctx, all, p); err != nil {
+		if err := plans.KindOf(p, o.kinds).AfterClose(ctx, all, p); err != nil {
 			return err
 		}
 	}

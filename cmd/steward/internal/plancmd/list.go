@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -33,17 +35,17 @@ type listedPlan struct {
 	Problem string     `json:"problem,omitempty"`
 }
 
-func runList(ctx context.Context, s *command.Session) error {
-	all, err := Find(ctx, s)
+func runList(ctx context.Context, s *command.Call) error {
+	all, err := plans.Find(ctx, s.Session)
 	if err != nil {
 		return err
 	}
-	plans, err := all.Store.List(ctx)
+	stored, err := all.Store.List(ctx)
 	if err != nil {
 		return err
 	}
 	rows := []listedPlan{}
-	for _, l := range plans {
+	for _, l := range stored {
 		row := listedPlan{ID: l.ID, Title: l.Title, Made: l.Made, MadeBy: l.MadeBy, Steps: len(l.Steps)}
 		if l.State != nil {
 			row.Phase = l.State.Phase
@@ -67,7 +69,7 @@ func runList(ctx context.Context, s *command.Session) error {
 		}
 		t := term.NewTable("id", "state", ">done", "+made", "+by", "~what")
 		for _, r := range rows {
-			state := PhaseText(r.Phase)
+			state := plans.PhaseText(r.Phase)
 			if r.Problem != "" {
 				state = "UNREADABLE"
 			}
@@ -76,14 +78,6 @@ func runList(ctx context.Context, s *command.Session) error {
 		}
 		p.Table(t)
 		p.Line("")
-		p.Line(command.NotAuthenticated)
+		p.Line(session.NotAuthenticated)
 	})
-}
-
-// PhaseText returns the phase of a plan for people.
-func PhaseText(p plan.Phase) string {
-	if p == "" {
-		return "never opened"
-	}
-	return string(p)
 }

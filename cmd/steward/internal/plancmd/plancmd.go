@@ -1,22 +1,16 @@
-// Package plancmd has the commands of `steward plan`, and what other commands need to propose a plan or to
-// join one. It knows no kind of plan: the package that makes a plan implements [Kind] for it.
+// Package plancmd has the commands of `steward plan`, and the flags with which others make or join a plan.
 package plancmd
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
-	"etcd-steward/backup/planstore"
-	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
-	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 )
 
 // Command returns `steward plan`, for plans of these kinds.
-func Command(kinds ...Kind) *command.Spec {
+func Command(kinds ...plans.Kind) *command.Spec {
 	return &command.Spec{
 		Name: "plan", Summary: "list, resume and roll back multi-host plans",
 		Commands: []*command.Spec{
@@ -26,89 +20,24 @@ func Command(kinds ...Kind) *command.Spec {
 	}
 }
 
-// Plans are the plans of the cluster, in its repository.
-type Plans struct {
-	*command.Session
-	Store *planstore.Store
-	// OneMachine tells Propose that this machine executes all parties that the plan needs.
-	OneMachine bool
-	// NoLock is the result of [planstore.Store.CheckLock], for commands that have another way.
-	NoLock error
-	// Brief leaves out the routine steps of a change of members, since a person watches.
-	Brief bool
-	// Supersedes is an open plan that has changed nothing, and that Propose closes for the new one.
-	Supersedes string
+// ForceFlag declares --force for a command that makes a plan.
+func ForceFlag(reason *string) *command.Flag {
+	return command.String(reason, "force", "override soft preconditions, recording `REASON`")
 }
 
-// IsAlone reports whether no other machine can take part in a plan.
-func (a *Plans) IsAlone() bool { return a.NoStore() || a.NoLock != nil }
-
-// Find is Open for plans that exist. Without a configured store, it returns those of this machine alone.
-func Find(ctx context.Context, s *command.Session) (*Plans, error) {
-	if err := s.FindLocalStore(); err != nil {
-		return nil, err
+func codeCommand() *command.Spec {
+	return &command.Spec{
+		Name: "code", Args: "[PLAN]", Summary: "print the code that the other machines of a plan ask for",
+		Help: `Run it on the machine that made the plan, also while that command still waits. Without PLAN,
+it takes the open plan, and exits with 3 if there is none yet. Keep the code secret until the plan is finished.`,
+		Examples: []string{"steward plan code", "steward plan code -o json"},
+		Uses:     command.Store | command.State,
+		Run: func(ctx context.Context, s *command.Call) error {
+			a, err := plans.FindCode(ctx, s.Session, s.Arg(0))
+			if err != nil {
+				return err
+			}
+			return s.Answer(a, func(page *term.Page) { page.Line("%s", a.Code) })
+		},
 	}
-	return Open(ctx, s)
-}
-
-// Open returns the plans of the session's cluster.
-func Open(ctx context.Context, s *command.Session) (*Plans, error) {
-	r, err := s.Repository(ctx)
-	if s.Config.Store == "" {
-		err = fail.Hint(err, hint.F("all machines of a plan must share its store; %s", fail.AdviceOf(err)))
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &Plans{Session: s, Store: planstore.Open(r, s.StateDir(), s.Note)}, nil
-}
-
-// OpenOf returns the ID of the open plan if its kind has this name; otherwise "".
-func (a *Plans) OpenOf(ctx context.Context, kind string) (string, error) {
-	current, err := a.Store.Current(ctx)
-	if current.ID != "" && !isOfKind(current.ID, kind) {
-		return "", nil // also if that plan is unreadable
-	}
-	if err != nil || !current.Open {
-		return "", err
-	}
-	return current.ID, nil
-}
-
-// CheckID returns an error unless id is that of a plan whose kind has this name.
-func CheckID(id, kind string) error {
-	if isOfKind(id, kind) {
-		return nil
-	}
-	return fail.New(fail.Usage, fmt.Errorf("%q is not a plan of this command", id), hint.F("{steward plan list}"))
-}
-
-func isOfKind(id, kind string) bool { return strings.HasPrefix(id, kind+"-") }
-
-// NeedsSharedStore is the advice for a plan of several machines that has no store.
-const NeedsSharedStore = "pass a --store that all machines share: s3://bucket/prefix, or a directory on NFS"
-
-// SharingWarning returns the warning before a plan of several machines; "" for a bucket. Whether others have
-// mounted a directory cannot be seen from here.
-func SharingWarning(s *command.Session) string {
-	if store.AbilitiesOfURL(s.Config.Store).Shared {
-		return ""
-	}
-	return fmt.Sprintf("all machines of this plan must share the directory %s, as with NFS", s.Config.Store)
-}
-
-func (a *Plans) noteSharing(p *plan.Plan) {
-	if warning := SharingWarning(a.Session); warning != "" && len(p.Parties()) > 1 && !a.OneMachine {
-		a.Warn("%s", warning)
-	}
-}
-
-// explainMissing adds to the error for a plan that is not found that it may be in another machine's
-// directory.
-func explainMissing(s *command.Session, err error) error {
-	if fail.ExitCode(err) != fail.Usage || SharingWarning(s) == "" {
-		return err
-	}
-	return fail.Hint(err,
-		hint.F("if another machine has made the plan, both must share its store; the plans here: {steward plan list}"))
 }

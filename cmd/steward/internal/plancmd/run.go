@@ -2,73 +2,106 @@ package plancmd
 
 import (
 	"context"
-	"fmt"
+	"strings"
 
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/term"
 )
 
-func runCommand(kinds []Kind) *command.Spec {
+func runCommand(kinds []plans.Kind) *command.Spec {
 	o := &partyOptions{kinds: kinds}
 	return &command.Spec{
-		Name: "run", Args: "PLAN", Summary: "execute or resume this machine's part of a plan",
+		Name: "run", Operation: plans.RunOperation, Summary: "execute or resume this machine's part of a plan",
 		Help: `Waits for the other hosts where the plan says so. After a crash, an error or a timeout, the
 same command resumes.`,
 		Examples: []string{"steward plan run member-replace-0123456789abcdef --party m4"},
 		Flags:    o.flags(),
 		Uses:     command.Store | command.Etcd | command.Asking | command.State,
-		Changes:  command.ChangesSystem, ChecksCluster: true,
-		Run: func(ctx context.Context, s *command.Session) error {
+		Run: func(ctx context.Context, s *command.Call) error {
 			j, party, err := o.joinParty(ctx, s)
 			if err != nil {
 				return err
 			}
-			return j.kind.Run(ctx, j, party)
+			return j.Kind.Run(ctx, j, party)
 		},
 	}
 }
 
-// ConfirmSteps is ConfirmPart with a question that suits every plan.
-func (j *Joined) ConfirmSteps(ctx context.Context, party string) error {
-	return j.ConfirmPart(ctx, party, fmt.Sprintf("Execute %s of party %s on %s?",
-		term.Counted(len(j.Plan.Of(party)), "step", "steps"), party, j.Store.Machine.Host))
-}
-
-// ConfirmPart asks before this machine claims a party.
-func (j *Joined) ConfirmPart(ctx context.Context, party, question string) error {
-	p := j.Plan
-	if len(p.Of(party)) == 0 || j.Store.Executes(j.State, party) {
-		return nil
-	}
-	if err := j.Preview(func(page *term.Page) { PrintPlan(page, p, j.kind) }); err != nil {
-		return err
-	}
-	return j.ConfirmPlan(ctx, question)
-}
-
-// ConfirmPlan is Confirm with a hint that shows the plan.
-func (j *Joined) ConfirmPlan(ctx context.Context, question string) error {
-	err := j.Confirm(ctx, question)
-	if fail.ExitCode(err) == fail.Usage {
-		return fail.Hint(err, hint.F("add --yes to proceed; to see the plan: {steward plan show %s}", j.Plan.ID))
-	}
-	return err
-}
-
-// Abridge gives the steps to announce instead of printing each, if this command or its parent is brief.
-func (a *Plans) Abridge(r *plan.Runner, announce func(plan.Step)) {
-	if a.Brief || a.Parent != nil && a.Parent.Brief {
-		r.Brief, r.NamesAbsent = announce, a.Brief || !a.Parent.ResumesOthers
+// JoinFlags declares --take-over and --code-file. A command with them uses [command.State].
+func JoinFlags(o *plans.JoinOptions) []*command.Flag {
+	return []*command.Flag{
+		command.Bool(&o.TakeOver, "take-over", "take the party over from a machine that is permanently lost"),
+		CodeFlag(o),
 	}
 }
 
-// RunPart runs a party of an open plan, and shows the plan's status.
-func (a *Plans) RunPart(ctx context.Context, r *plan.Runner, p *plan.Plan, party string) error {
-	if err := r.Run(ctx, p, party); err != nil {
-		return err
+// CodeFlag declares --code-file alone.
+func CodeFlag(o *plans.JoinOptions) *command.Flag {
+	return command.String(&o.CodeFile, "code-file",
+		"`FILE` with the plan's code, - for standard input (default: asked once) [$"+session.CodeVariable+"]")
+}
+
+// partyOptions are those of a command that runs as one party of a plan of any kind.
+type partyOptions struct {
+	kinds []plans.Kind
+	party string
+	join  plans.JoinOptions
+}
+
+func (o *partyOptions) flags() []*command.Flag {
+	all := append([]*command.Flag{
+		command.String(&o.party, "party", "run as party `NAME` (default: inferred if unambiguous)"),
+	}, JoinFlags(&o.join)...)
+	for _, k := range o.kinds {
+		own, _ := flagsOf(k)
+		all = append(all, own...)
 	}
-	return a.ShowStatus(ctx, p.ID)
+	return all
+}
+
+// joinParty joins the plan in the argument as the named party, or as the one that its kind infers.
+func (o *partyOptions) joinParty(ctx context.Context, s *command.Call) (*plans.Joined, string, error) {
+	j, err := plans.Join(ctx, s.Session, s.Arg(0), o.join, o.kinds...)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := checkKindFlags(s, j.Plan, o.kinds); err != nil || o.party != "" {
+		return j, o.party, err
+	}
+	party, err := j.Kind.Party(j)
+	return j, party, err
+}
+
+// A KindWithFlags has flags that `plan run` and `plan rollback` accept for it alone. The error for other
+// plans says that they are only for the owner, as in "TLS plans".
+type KindWithFlags interface {
+	Flags() (flags []*command.Flag, owner string)
+}
+
+func flagsOf(k plans.Kind) ([]*command.Flag, string) {
+	if own, hasFlags := k.(KindWithFlags); hasFlags {
+		return own.Flags()
+	}
+	return nil, ""
+}
+
+// checkKindFlags refuses the flags of other kinds, which would have no effect.
+func checkKindFlags(c *command.Call, p *plan.Plan, kinds []plans.Kind) error {
+	for _, k := range kinds {
+		flags, owner := flagsOf(k)
+		if k.Owns(p.Kind) || !c.Given(command.Variables(flags)...) {
+			continue
+		}
+		var names []string
+		for _, f := range flags {
+			names = append(names, "--"+f.Name())
+		}
+		if len(names) == 1 {
+			return c.Usage("%s is only for %s", names[0], owner)
+		}
+		return c.Usage("%s are only for %s", strings.Join(names, " and "), owner)
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -18,26 +19,26 @@ const watchEvery = time.Second
 
 // watchPlan shows the status until the plan is finished, and returns the last one. On a terminal it has a
 // screen of its own, and the last status stays when that is closed.
-func (a *Plans) watchPlan(ctx context.Context, id string) (st *plan.Status, err error) {
+func watchPlan(ctx context.Context, a *plans.Plans, id string) (st *plan.Status, err error) {
 	if a.JSON() || !term.IsTerminal(a.Stdout) {
-		return a.followPlan(ctx, id, a.printChanged())
+		return followPlan(ctx, a, id, printChanged(a))
 	}
 	err = live.Show(ctx, a.Stdin, a.Stdout, func(ctx context.Context, draw func(live.Frame)) (err error) {
 		draw(live.Frame{Title: "waiting for the store ..."})
-		st, err = a.followPlan(ctx, id, func(s *plan.Status, away error) error {
-			draw(a.statusFrame(s, away))
+		st, err = followPlan(ctx, a, id, func(s *plan.Status, away error) error {
+			draw(statusFrame(a, s, away))
 			return nil
 		})
 		return err
 	})
 	if st != nil {
-		err = errors.Join(err, a.PrintTo(a.Stdout, func(p *term.Page) { statusPage(p, st, time.Now()) }))
+		err = errors.Join(err, a.PrintTo(a.Stdout, func(p *term.Page) { plans.PrintStatus(p, st, time.Now()) }))
 	}
 	return st, err
 }
 
 // followPlan passes each status to show. away is the reason why the store did not return a newer one.
-func (a *Plans) followPlan(ctx context.Context, id string, show func(s *plan.Status, away error) error,
+func followPlan(ctx context.Context, a *plans.Plans, id string, show func(s *plan.Status, away error) error,
 ) (st *plan.Status, _ error) {
 	for {
 		now, err := a.Store.Status(ctx, id)
@@ -60,12 +61,12 @@ func (a *Plans) followPlan(ctx context.Context, id string, show func(s *plan.Sta
 }
 
 // statusFrame has an item for each step that has failed.
-func (a *Plans) statusFrame(s *plan.Status, away error) live.Frame {
+func statusFrame(a *plans.Plans, s *plan.Status, away error) live.Frame {
 	p := a.Page()
 	if away != nil {
 		p.Line("warning: the store does not answer; this is the last known status: %v", away)
 	}
-	statusPage(p, s, time.Now())
+	plans.PrintStatus(p, s, time.Now())
 	p.Line("")
 	frame := live.Frame{Title: command.WatchTitle(time.Now(), watchEvery), Text: p.String()}
 	if s.Finished {
@@ -84,7 +85,7 @@ func (a *Plans) statusFrame(s *plan.Status, away error) live.Frame {
 }
 
 // printChanged prints a status if it differs from the previous one. Ages are left out.
-func (a *Plans) printChanged() func(s *plan.Status, away error) error {
+func printChanged(a *plans.Plans) func(s *plan.Status, away error) error {
 	var last string
 	told := false
 	return func(s *plan.Status, away error) error {
@@ -93,13 +94,13 @@ func (a *Plans) printChanged() func(s *plan.Status, away error) error {
 		}
 		told = away != nil
 		text := a.Page()
-		statusPage(text, s, time.Time{})
+		plans.PrintStatus(text, s, time.Time{})
 		if text.String() == last {
 			return nil
 		}
 		last = text.String()
 		return a.Answer(s, func(p *term.Page) {
-			statusPage(p, s, time.Time{})
+			plans.PrintStatus(p, s, time.Time{})
 			p.Line("")
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -135,7 +135,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	if err := r.fetchURLs(ctx, m); err != nil && ctx.Err() == nil { // the checklist names them
 		r.Note("%s gets no notification and ping URLs from the node kits: %v", m.name, err)
 	}
-	if m.manner.Brief {
+	if m.manner.IsBrief {
 		r.Note("%s: starting stewardd", m.name)
 	}
 	step := task(t)
@@ -215,7 +215,7 @@ func (r *run) offerRevocations(ctx context.Context, on *master, present []string
 			continue
 		}
 		question := "Revoke the signing key of the lost " + term.Clean(lost) + " from now on? Its backups stay valid."
-		if command.AskYes(ctx, r.Call, question) != nil {
+		if session.AskYes(ctx, r.Session, question) != nil {
 			continue
 		}
 		if err := r.revoke(ctx, on, lost, slices.Contains(present, lost)); err != nil {

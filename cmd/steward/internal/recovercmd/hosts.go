@@ -11,10 +11,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/cmd/internal/operation/restores"
 	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/recovery/remote"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -26,7 +27,7 @@ import (
 type master struct {
 	remote.Worker
 	// call is the run's, whose answer has the warnings of all steps.
-	call *command.Call
+	call *session.Session
 	// name is what the person has typed, never what the machine says.
 	name  string
 	close func()
@@ -35,7 +36,8 @@ type master struct {
 	facts recovery.Master
 	// hostname is what the machine calls itself.
 	hostname string
-	manner   local.Manner
+	manner   session.Manner
+	isWide   bool
 	// card is the recovery card that it gets for every request; "" if none.
 	card string
 	// azureSecret is passed in the same way.
@@ -50,41 +52,38 @@ func (m *master) Look(ctx context.Context, secrets local.Secrets) (recovery.Mast
 
 // Do takes a step in the manner of the run.
 func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
-	opened func(command.OpenPlan),
+	opened func(restores.OpenPlan),
 ) (local.Outcome, error) {
-	step.Manner, secrets.Card, secrets.AzureSecret = m.manner, m.card, m.azureSecret
+	step.Manner, step.Wide, secrets.Card, secrets.AzureSecret = m.manner, m.isWide, m.card, m.azureSecret
 	out, err := m.Worker.Do(ctx, step, secrets, opened)
 	m.call.KeepWarnings(out.Warnings)
 	return out, err
 }
 
-func (r *run) manner() local.Manner {
-	isWide := r.IsWide()
+func (r *run) manner() session.Manner {
 	isWatched := len(r.options.hosts) > 0 || r.Interactive() // a log gets every step
-	return local.Manner{
-		Wide: isWide, Brief: isWatched && !isWide && !r.JSON(), Together: len(r.masters) > 1,
-	}
+	return session.Manner{IsBrief: isWatched && !r.IsWide() && !r.JSON(), IsTogether: len(r.masters) > 1}
 }
 
 // connect finds the masters. One that ssh cannot reach is like any other that does not answer.
 func (r *run) connect(ctx context.Context) error {
 	here := &r.options.here
-	here.Call = r.Call
+	here.Base = r.Session
 	if len(r.options.hosts) == 0 {
-		r.masters = []*master{{Worker: here, call: r.Call, name: command.Hostname(), close: func() {}}}
+		r.masters = []*master{{Worker: here, call: r.Session, name: session.Hostname(), close: func() {}}}
 		return nil
 	}
-	o := remote.Options{Person: r.person, Flags: r.SharedFlags(), Attended: r.Interactive()}
+	o := remote.Options{Person: r.person, Flags: r.Shared(), Attended: r.Interactive()}
 	var lacking, older, newer []string
 	for _, name := range r.options.hosts {
-		if name == command.Hostname() && os.Geteuid() == 0 && platform.Linux {
-			r.masters = append(r.masters, &master{Worker: here, call: r.Call, name: name, close: func() {}})
+		if name == session.Hostname() && os.Geteuid() == 0 && platform.Linux {
+			r.masters = append(r.masters, &master{Worker: here, call: r.Session, name: name, close: func() {}})
 			continue
 		}
 		h, err := remote.Dial(ctx, name, o)
 		switch {
 		case err == nil:
-			r.masters = append(r.masters, &master{Worker: h, call: r.Call, name: name, close: h.Close})
+			r.masters = append(r.masters, &master{Worker: h, call: r.Session, name: name, close: h.Close})
 		case errors.Is(err, remote.ErrUnreachable):
 			r.Note("%s: %v", name, err)
 			r.report.Unreached = append(r.report.Unreached, name)
@@ -140,7 +139,7 @@ func (r *run) look(ctx context.Context) ([]recovery.Master, error) {
 	var g errgroup.Group
 	for _, m := range r.masters {
 		m.manner, m.card = r.manner(), cmp.Or(m.card, r.secrets.card)
-		m.azureSecret = r.Sources.AzureSecret
+		m.azureSecret, m.isWide = r.Sources.AzureSecret, r.IsWide()
 		g.Go(func() error { return m.look(ctx) })
 	}
 	err := g.Wait()

@@ -6,9 +6,10 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/recovery/pod"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/cmd/steward/internal/recovercmd/pod"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -19,7 +20,7 @@ func (o *options) findPod(c *command.Call) (*pod.Running, error) {
 	if len(o.hosts) > 0 {
 		return nil, nil
 	}
-	return pod.Find(c)
+	return pod.Find(c.Session)
 }
 
 // recoverPod asks as on a master. The member's next start takes the step.
@@ -32,12 +33,12 @@ func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.R
 		}
 	}
 	if member.IsBusy() {
-		return command.Wanting(follow(member), "a recovery is under way")
+		return session.Wanting(follow(member), "a recovery is under way")
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
 	r.wishes = recovery.Wishes{Wiped: o.wiped, Use: o.use}
 	err := r.readPoint()
-	if err == nil && len(r.pointFlags) > 0 {
+	if err == nil && len(r.wishes.PointFlags) > 0 {
 		r.wishes.Point, err = r.locateInPod(ctx, member)
 	}
 	if err != nil {
@@ -46,7 +47,7 @@ func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.R
 	restored := member.RestoredTo(r.wishes.Point)
 	if !restored.IsZero() { // another restore would lose what was written since
 		c.Note("this member was restored to that point at %s, which is not repeated within an hour", term.Time(restored))
-		r.wishes.Point, r.pointFlags = "", nil
+		r.wishes.Point, r.wishes.PointFlags = "", nil
 	}
 	for typed := slices.Concat(o.gone, o.wiped); ; typed = nil {
 		facts, err := member.Look(ctx)
@@ -100,14 +101,14 @@ func (r *run) consentInPod(ctx context.Context, member *pod.Running) error {
 			return err
 		}
 	}
-	r.pointFlags = append(r.pointFlags,
+	r.wishes.PointFlags = append(r.wishes.PointFlags,
 		r.Repeat(&r.Flags.IgnoreUnverified, &r.Flags.AllowUnsigned, &r.Flags.Deletions)...)
-	s = &command.Session{Call: r.Call, Config: s.Config} // the member's own is silent
+	s = r.With(s.Config) // the member's own is silent
 	if at != nil {
 		err = at.AskForUsers(ctx, s.ConsentToUsers)
 	}
 	if s.HasAcceptedUsers() {
-		r.pointFlags = append(r.pointFlags, command.AcceptUsersFlag)
+		r.wishes.PointFlags = append(r.wishes.PointFlags, session.AcceptUsersFlag)
 	}
 	return err
 }
@@ -131,7 +132,7 @@ func (r *run) request(ctx context.Context, member *pod.Running, c recovery.Choic
 	if err != nil {
 		return err
 	}
-	return member.Request(c.Action, r.wishes, r.pointFlags)
+	return member.Request(c.Action, r.wishes)
 }
 
 func follow(member *pod.Running) hint.Text {

@@ -8,30 +8,29 @@ import (
 
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
+	"etcd-steward/restore/planner"
 )
 
 // takeCardFromConfig treats --config CARD as --card-file CARD, since this command installs the card.
-func (o *options) takeCardFromConfig(c *command.Call) error {
-	path := c.GivenOrEnv(&c.Flags.Config)
+func (o *options) takeCardFromConfig(c *command.Call) {
+	path := c.Value(session.ConfigFile)
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || c.Given(&o.cardFile) {
-		return nil //nolint:nilerr // reading the configuration reports it
+		return // reading the configuration reports it
 	}
 	if text, _ := input.ReadFile(path, input.MaxFile); !config.IsCard(text) { // likewise
-		return nil
+		return
 	}
-	c.Withdraw(&c.Flags.Config)
-	if err := os.Unsetenv("STEWARD_CONFIG"); err != nil {
-		return err
-	}
-	return c.Give(&o.cardFile, path)
+	c.Unset(session.ConfigFile)
+	c.Give(&o.cardFile, path)
 }
 
 // onlyMove returns the entry of a map that has one, and stands alone. The restore reports an invalid map.
@@ -75,9 +74,9 @@ func (r *run) askReplaced(ctx context.Context, c recovery.Choice) error {
 	chosen := c.Moves[0]
 	switch {
 	case len(c.Moves) == 1 && chosen.Old == c.On[0]:
-		err = command.AskYes(ctx, r.Call, "Make "+c.On[0]+" a member at this address?")
+		err = session.AskYes(ctx, r.Session, "Make "+c.On[0]+" a member at this address?")
 	case len(c.Moves) == 1:
-		err = command.AskYes(ctx, r.Call, "Does "+c.On[0]+" take the place of "+term.Clean(chosen.Old)+" for good?")
+		err = session.AskYes(ctx, r.Session, "Does "+c.On[0]+" take the place of "+term.Clean(chosen.Old)+" for good?")
 	default:
 		_, names := recovery.MapFlags(c.Moves)
 		var old string
@@ -92,7 +91,7 @@ func (r *run) askReplaced(ctx context.Context, c recovery.Choice) error {
 func (r *run) askPackaged(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
-		err = command.AskYes(ctx, r.Call, "Give up the keys of that etcd?")
+		err = session.AskYes(ctx, r.Session, "Give up the keys of that etcd?")
 	}
 	r.wishes.Wiped = append(slices.Clone(r.wishes.Wiped), c.On[0])
 	return err
@@ -104,25 +103,25 @@ func (r *run) clearsUnannounced(c recovery.Choice) bool {
 	return slices.ContainsFunc(c.Clears, isNew)
 }
 
-func (r *run) kitFlags(c recovery.Choice) []string {
-	flags := r.Repeat(&r.options.caKeys)
+func (r *run) kitOptions(c recovery.Choice) planner.KitOptions {
+	o := planner.KitOptions{CAKeys: r.options.caKeys}
 	if c.Action == recovery.RestoreKit && len(c.Moves) > 0 {
-		flags = append(flags, "--map", c.Moves[0].String(), local.OthersStay)
+		o.Map, o.OthersStay = []string{c.Moves[0].String()}, true
 	}
-	return flags
+	return o
 }
 
 // checkNewMachine tries the node kit of a step before anything changes. It reports whether there is none.
 func (r *run) checkNewMachine(ctx context.Context, c recovery.Choice) (noKit bool, _ error) {
 	step := task(local.CheckKit)
-	step.KitFlags = r.kitFlags(c)
+	step.Kit = r.kitOptions(c)
 	isPlanning := c.Action == recovery.Restore || c.Action == recovery.Rewind
-	switch i := slices.Index(r.pointFlags, "--map"); {
+	switch {
 	case c.Action == recovery.RestoreKit && len(c.Moves)+len(c.Clears) > 0:
 	case !isPlanning || !slices.Contains(c.Clears, c.On[0]):
 		return false, nil
-	case i >= 0:
-		step.KitFlags = append(step.KitFlags, r.pointFlags[i:i+2]...)
+	default:
+		step.Kit.Map = r.rewind.Map
 	}
 	m := r.named(c.On)[0]
 	out, err := r.withKit(ctx, step, m)

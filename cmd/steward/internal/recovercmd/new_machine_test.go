@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
+	"etcd-steward/cmd/internal/operation/restores"
 	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/recovery/remote"
 	"etcd-steward/internal/fail"
 )
 
@@ -29,7 +29,7 @@ type recordingWorker struct {
 }
 
 func (w *recordingWorker) Do(_ context.Context, step local.Step, secrets local.Secrets,
-	_ func(command.OpenPlan),
+	_ func(restores.OpenPlan),
 ) (local.Outcome, error) {
 	w.actions, w.tasks, w.secrets = append(w.actions, step.Action), append(w.tasks, step.Task), secrets
 	return local.Outcome{}, nil
@@ -73,7 +73,7 @@ func (w *lateWorker) Look(context.Context, local.Secrets) (m recovery.Master, _ 
 	return m, nil
 }
 
-func (w *lateWorker) Do(_ context.Context, _ local.Step, secrets local.Secrets, _ func(command.OpenPlan),
+func (w *lateWorker) Do(_ context.Context, _ local.Step, secrets local.Secrets, _ func(restores.OpenPlan),
 ) (local.Outcome, error) {
 	if w.secrets = secrets; secrets.JoinCode == "" {
 		return local.Outcome{}, fail.Refused(errors.New("already set up"), "join")

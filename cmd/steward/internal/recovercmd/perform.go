@@ -10,16 +10,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/cmd/internal/operation/restores"
 	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/internal/recovery/local"
 	"etcd-steward/internal/hint"
 )
 
 func (r *run) perform(ctx context.Context, c recovery.Choice) error {
 	step := local.Step{
-		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, PointFlags: r.pointFlags,
-		KitFlags: r.kitFlags(c), File: r.options.file, Leave: clientsTask(c),
+		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, Rewind: r.rewind,
+		Kit: r.kitOptions(c), Leave: clientsTask(c),
 	}
 	on := r.named(c.On)
 	r.mayBeStopped = r.mayBeStopped || c.Action == recovery.Stop
@@ -37,7 +37,7 @@ func (r *run) perform(ctx context.Context, c recovery.Choice) error {
 	return r.onAll(ctx, step, on)
 }
 
-func ignorePlan(command.OpenPlan) {}
+func ignorePlan(restores.OpenPlan) {}
 
 // onAll takes a step on several masters at once. A failure on one does not interrupt the others.
 func (r *run) onAll(ctx context.Context, step local.Step, on []*master) error {
@@ -70,7 +70,7 @@ func (r *run) checkFirst(ctx context.Context, c recovery.Choice) error {
 		err = checkIdentities(first.facts.Store, r.wishes.Use, secrets.Identities)
 	}
 	step := task(local.CheckKit)
-	step.KitFlags = r.Repeat(&r.options.caKeys)
+	step.Kit.CAKeys = r.options.caKeys
 	for _, m := range r.masters {
 		takesPart := m.facts.Blank && m.facts.HasKit && !slices.Contains(r.wishes.Gone, m.facts.Self.Label())
 		if err == nil && takesPart && !r.hasCheckedKits {
@@ -84,7 +84,7 @@ func (r *run) checkFirst(ctx context.Context, c recovery.Choice) error {
 // withKit has the master that holds the secrets open the kit for any other.
 func (r *run) withKit(ctx context.Context, step local.Step, m *master) (local.Outcome, error) {
 	holder := cmp.Or(r.secrets.holder, m)
-	if slices.Contains(step.KitFlags, "--map") { // the search for the member's kit opens several
+	if len(step.Kit.Map) > 0 { // the search for the member's kit opens several
 		holder = m
 	}
 	secrets, err := r.readingSecrets(ctx, holder)
@@ -156,7 +156,7 @@ func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err e
 func (r *run) lead(ctx context.Context, step local.Step, first *master, secrets local.Secrets) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var once sync.Once
-	invite := func(p command.OpenPlan) {
+	invite := func(p restores.OpenPlan) {
 		r.mayBeStopped = true
 		r.invite(p, first)
 		for _, m := range r.masters {
@@ -166,19 +166,19 @@ func (r *run) lead(ctx context.Context, step local.Step, first *master, secrets 
 		}
 	}
 	g.Go(func() error {
-		_, err := first.Do(ctx, step, secrets, func(p command.OpenPlan) { once.Do(func() { invite(p) }) })
+		_, err := first.Do(ctx, step, secrets, func(p restores.OpenPlan) { once.Do(func() { invite(p) }) })
 		return err
 	})
 	return g.Wait()
 }
 
 // follow joins a plan on a master, if that has a part in it.
-func (r *run) follow(ctx context.Context, leading local.Step, m *master, p command.OpenPlan) error {
+func (r *run) follow(ctx context.Context, leading local.Step, m *master, p restores.OpenPlan) error {
 	err := m.look(ctx)
 	if err != nil || m.facts.Plan == nil || !m.facts.Plan.Mine {
 		return err
 	}
-	step := local.Step{Agreed: true, KitFlags: leading.KitFlags}
+	step := local.Step{Agreed: true, Kit: leading.Kit}
 	step.Action, step.Plan = recovery.Continue, p.ID
 	secrets := m.lent
 	secrets.PlanCode = p.Code
@@ -187,7 +187,7 @@ func (r *run) follow(ctx context.Context, leading local.Step, m *master, p comma
 }
 
 // invite asks the person to fetch the masters that this run does not reach.
-func (r *run) invite(p command.OpenPlan, first *master) {
+func (r *run) invite(p restores.OpenPlan, first *master) {
 	if len(p.Others) < len(r.masters) && r.wishes.Mapped {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -28,7 +29,7 @@ type asker func(in io.Reader, out io.Writer, prompt string) (string, error)
 func (p *person) ask(ctx context.Context, how asker, prompt string) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return command.Typed(ctx, p.Call, func() (string, error) { return how(p.Stdin, p.Stderr, prompt) })
+	return session.Typed(ctx, p.Session, func() (string, error) { return how(p.Stdin, p.Stderr, prompt) })
 }
 
 // Show prints a line of a host, without any sequence that a terminal would obey.
@@ -72,7 +73,7 @@ func (r *run) asker(a recovery.Action) func(context.Context, recovery.Choice) er
 
 // askOne repeats a question until the answer is one of some words. An empty one aborts.
 func (r *run) askOne(ctx context.Context, question string, words []string) (string, error) {
-	for range command.CodeTries {
+	for range session.CodeTries {
 		text, err := r.person.ask(ctx, term.Ask, fmt.Sprintf("%s [%s]", question, strings.Join(words, "/")))
 		i := slices.IndexFunc(words, func(w string) bool { return strings.EqualFold(w, text) })
 		switch {
@@ -125,7 +126,7 @@ func (r *run) askHistory(ctx context.Context, c recovery.Choice) error {
 func (r *run) askPlan(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
-		err = command.AskYes(ctx, r.Call, "Continue the plan, and discard those writes?")
+		err = session.AskYes(ctx, r.Session, "Continue the plan, and discard those writes?")
 	}
 	r.wishes.Reconfirmed = true
 	r.agreed = recovery.Continue.Weight()
@@ -135,7 +136,7 @@ func (r *run) askPlan(ctx context.Context, c recovery.Choice) error {
 func (r *run) askMap(ctx context.Context, c recovery.Choice) error {
 	err := r.show(c, true)
 	if err == nil {
-		err = command.AskYes(ctx, r.Call, "Are the old masters lost for good, and is this map right?")
+		err = session.AskYes(ctx, r.Session, "Are the old masters lost for good, and is this map right?")
 	}
 	entries, gone := recovery.MapFlags(c.Moves)
 	flag := []string{"--map", strings.Join(entries, ",")}
@@ -144,7 +145,7 @@ func (r *run) askMap(ctx context.Context, c recovery.Choice) error {
 	r.agreed, r.announced = recovery.Rewind.Weight(), c.Clears
 	r.wishes.Mapped, r.wishes.MapSize = true, len(entries)
 	r.wishes.Point = strings.TrimSpace(r.wishes.Point + " " + strings.Join(flag, " "))
-	r.pointFlags = slices.Concat(r.pointFlags, flag, []string{"--gone", strings.Join(gone, ",")})
+	r.rewind.Map, r.rewind.Gone = slices.Concat(r.rewind.Map, entries), slices.Concat(r.rewind.Gone, gone)
 	return withAdvice(err, r.Complete(hint.F("to change the map: {steward recover %s}", flag)))
 }
 
@@ -160,7 +161,7 @@ func withAdvice(err error, advice hint.Text) error {
 func (r *run) mayAskLogin(c recovery.Choice, facts []recovery.Master) bool {
 	isRefused := func(m recovery.Master) bool { return m.Login != nil }
 	isMistyped := r.logins > 0 && c.Action == recovery.Refuse && slices.ContainsFunc(facts, isRefused)
-	return r.Interactive() && r.logins < command.CodeTries && (c.Action == recovery.AskLogin || isMistyped)
+	return r.Interactive() && r.logins < session.CodeTries && (c.Action == recovery.AskLogin || isMistyped)
 }
 
 // askLogin gives the masters a login for the rest of this run.

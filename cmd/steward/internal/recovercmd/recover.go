@@ -1,19 +1,17 @@
 package recovercmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
 	"strings"
-	"time"
 
-	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/recovery/remote"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/cmd/steward/internal/recovercmd/remote"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
@@ -37,9 +35,9 @@ type options struct {
 	here local.Machine
 }
 
-// Command returns `steward recover`. run executes the commands that it is made of.
-func Command(run local.Runner) *command.Spec {
-	o := &options{here: local.Machine{Run: run}}
+// Command returns `steward recover`.
+func Command() *command.Spec {
+	o := new(options)
 	return &command.Spec{
 		Name: "recover", Summary: "find out what has happened to the cluster, and make it whole again",
 		Help: `Run it as root on any master, or name all of them with --ssh. It says what has happened and
@@ -61,8 +59,8 @@ Kubernetes has not reconciled, and with 4 if it needs an answer or cannot repair
 			`steward recover --to-time "10 minutes ago"`,
 		},
 		Flags: o.flags(),
-		Uses:  shared | command.DryRun, ChecksCluster: true, Configure: allowMissingEtcd,
-		Changes: command.ChangesSystem, OnlyShows: func(*command.Call) bool { return !o.here.Changed },
+		Uses:  shared | command.DryRun, ChecksCluster: true, Configure: session.AllowMissingEtcd,
+		Changes: session.ChangesSystem, OnlyShows: func() bool { return !o.here.Changed },
 		RunBare: o.run,
 	}
 }
@@ -83,34 +81,25 @@ func (o *options) flags() []*command.Flag {
 		command.List(&o.moves, "map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,..."),
 		command.List(&o.caKeys, "ca-key", "`FILES` with private keys of authorities, if the node kits lack them"),
 		command.String(&o.keysFile, "s3-keys-file", "`FILE` with the S3 keys of stewardd, for empty machines").Carried(),
-		command.String(&o.planCodeFile, "code-file", "`FILE` with the code of the open plan [$"+command.CodeVariable+"]"),
+		command.String(&o.planCodeFile, "code-file", "`FILE` with the code of the open plan [$"+session.CodeVariable+"]"),
 		command.String(&o.joinCodeFile, "join-code-file", "`FILE` with the join code of steward setup").Carried(),
 		command.Bool(&o.newCode, "new-code", "replace the join code, if it is needed and lost"),
 	)...)
 }
 
-// allowMissingEtcd accepts --etcd on an empty master, where that etcd comes with the node kit.
-func allowMissingEtcd(c *command.Call, o *config.Options) {
-	o.EmptyMachine = o.Etcd != "" && !c.Machine().HasMember()
-}
-
 // Agent returns the command that --ssh starts on each host.
-func Agent(run local.Runner) *command.Spec {
-	here := &local.Machine{Run: run}
+func Agent() *command.Spec {
+	here := new(local.Machine)
 	return &command.Spec{
 		Name: remote.AgentName, Hidden: true, Summary: "take the steps of steward recover --ssh on this machine",
-		Uses: shared, ChecksCluster: true, Configure: allowMissingEtcd,
-		Changes: command.ChangesSystem, OnlyShows: func(*command.Call) bool { return !here.Changed },
+		Uses: shared, ChecksCluster: true, Configure: session.AllowMissingEtcd,
+		Changes: session.ChangesSystem, OnlyShows: func() bool { return !here.Changed },
 		RunBare: func(ctx context.Context, c *command.Call) error {
-			begin := func(flags []string, attended bool, person io.ReadWriter) (remote.Worker, error) {
-				call, err := c.WithFlags(flags)
-				if err != nil {
-					return nil, err
-				}
-				call.Stdin, call.Stdout, call.Stderr = person, person, person
-				here.Call = call
-				here.Relayed = attended
-				return here, nil
+			begin := func(flags session.Shared, attended bool, person io.ReadWriter) remote.Worker {
+				s := c.Step(c.Operation, flags)
+				s.Stdin, s.Stdout, s.Stderr, s.Person.IsRemote = person, person, person, attended
+				here.Base = s
+				return here
 			}
 			return remote.Serve(ctx, c.Stdin, c.Stdout, begin)
 		},
@@ -150,10 +139,10 @@ func (o *options) check(c *command.Call) error {
 }
 
 func (o *options) run(ctx context.Context, c *command.Call) error {
-	err := cmp.Or(o.check(c), o.takeCardFromConfig(c))
-	if err != nil {
+	if err := o.check(c); err != nil {
 		return err
 	}
+	o.takeCardFromConfig(c)
 	started, err := o.findPod(c)
 	if err != nil {
 		return err
@@ -181,22 +170,20 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	err = r.makeWhole(ctx)
 	for _, m := range r.masters {
 		if m.Worker == &o.here && m.lent.Keys.ID != "" {
-			kept := local.KeepKeys(m.lent.Keys)
-			err = cmp.Or(err, kept)
+			c.Sources.Keys = m.lent.Keys // for the entry in the audit log
 		}
 	}
 	return err
 }
 
-// readPoint sets the flags of `restore plan`. A time is fixed here, since a master may be in another zone.
+// readPoint fixes a relative time for the whole run.
 func (r *run) readPoint() (err error) {
 	o := r.options
 	r.at, err = o.point.Point(r.Call)
-	r.pointFlags = r.Repeat(&o.point.Revision, &o.point.ID, &o.file, &o.moves)
-	if !r.at.Time.IsZero() {
-		r.pointFlags = append(r.pointFlags, "--to-time", r.at.Time.UTC().Format(time.RFC3339Nano))
+	r.rewind = local.Rewind{
+		ID: r.at.ID, Revision: r.at.Revision, Time: r.at.Time, IsNamed: o.point.IsNamed(), File: o.file, Map: o.moves,
 	}
-	r.wishes.Revision, r.wishes.PointFlags = int64(r.at.Revision), slices.Clone(r.pointFlags)
+	r.wishes.Revision, r.wishes.PointFlags = int64(r.at.Revision), r.Words(r.rewind.Flags()...)
 	r.wishes.Snapshot, r.wishes.Time = string(r.at.ID), r.at.Time
 	r.wishes.Move, r.wishes.HasFile = r.onlyMove(), o.file != ""
 	r.wishes.HasIdentity = r.Given(&r.Flags.Identities)
@@ -204,7 +191,7 @@ func (r *run) readPoint() (err error) {
 	for _, name := range o.gone {
 		keepsName := func(entry string) bool { return strings.Contains(entry, "="+name+"@") }
 		if slices.ContainsFunc(o.moves, keepsName) {
-			r.pointFlags = append(r.pointFlags, "--gone", name)
+			r.rewind.Gone = append(r.rewind.Gone, name)
 		} else {
 			r.wishes.Gone = append(r.wishes.Gone, name)
 		}

@@ -12,8 +12,8 @@ import (
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -142,7 +142,7 @@ func printCauses(p *term.Page, causes []recovery.Cause) {
 			"Cause", "on " + strings.Join(hosts, ", ") + ", " + c.Text, "Output", c.Output, "File", c.File,
 			"Likely", c.Likely,
 		}
-		for pair := range slices.Chunk(append(fields, command.RepeatedFields("Remedy", c.Remedy)...), 2) {
+		for pair := range slices.Chunk(append(fields, term.RepeatedFields("Remedy", c.Remedy)...), 2) {
 			if pair[1] != "" {
 				p.Line("%-10s%s", strings.TrimPrefix(pair[0]+":", ":"), pair[1])
 			}
@@ -246,7 +246,7 @@ func (r *run) conclude(c recovery.Choice) error {
 		c.Next = useHints(c)
 	}
 	if c.Action == recovery.Elsewhere && r.wishes.Restored { // it would contradict the hint's --gone
-		r.options.wiped = nil
+		r.Revise(&r.options.wiped, nil)
 	}
 	rep.Choice.Next = r.Complete(c.Next)
 	for i, step := range c.ByHand {
@@ -270,23 +270,23 @@ func (r *run) conclude(c recovery.Choice) error {
 	case err != nil:
 		return err
 	case c.Action == recovery.Elsewhere:
-		return command.Wanting(c.Next, "the cluster is not whole yet")
+		return session.Wanting(c.Next, "the cluster is not whole yet")
 	case len(c.ByHand) > 0 && !slices.ContainsFunc(rep.Masters, isK0s):
-		return fail.Refused(command.Answered(errors.New("only a person can take these steps")), c.Next)
+		return fail.Refused(session.Answered(errors.New("only a person can take these steps")), c.Next)
 	case len(c.ByHand) > 0:
-		return fail.Refused(command.Answered(errors.New("steward does not stop or start k0s")), c.Next)
+		return fail.Refused(session.Answered(errors.New("steward does not stop or start k0s")), c.Next)
 	case c.Action == recovery.Refuse:
-		return fail.Refused(command.Answered(errors.New("the next step is up to you")), c.Next)
+		return fail.Refused(session.Answered(errors.New("the next step is up to you")), c.Next)
 	case c.Action.IsQuestion():
-		return fail.Refused(command.Answered(errors.New("only a person can answer this")), c.Next)
+		return fail.Refused(session.Answered(errors.New("only a person can answer this")), c.Next)
 	case len(failing) > 0:
-		return command.Wanting(hint.F("remove the cause, and check again: {steward recover}"),
+		return session.Wanting(hint.F("remove the cause, and check again: {steward recover}"),
 			"etcd is sound, but %s fails", strings.Join(failing, " and "))
 	case rep.DryRun:
 		r.Note("dry run: nothing was changed")
 	case r.unverified != nil:
-		return fail.New(fail.Wanting, command.Answered(fmt.Errorf("etcd works again; kube verify: %w", r.unverified)),
-			command.AdviceFor(r.unverified).Or(hint.F("repair that, and check again: {steward recover}")))
+		return fail.New(fail.Wanting, session.Answered(fmt.Errorf("etcd works again; kube verify: %w", r.unverified)),
+			session.AdviceFor(r.unverified).Or(hint.F("repair that, and check again: {steward recover}")))
 	}
 	return nil
 }

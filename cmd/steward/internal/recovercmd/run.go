@@ -10,9 +10,10 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/recovery/remote"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
-	"etcd-steward/cmd/steward/internal/recovercmd/remote"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
@@ -22,13 +23,13 @@ import (
 // A run is one `steward recover`.
 type run struct {
 	*command.Call
-	options    *options
-	person     *person
-	at         point.Point
-	pointFlags []string
-	masters    []*master
-	wishes     recovery.Wishes
-	secrets    secrets
+	options *options
+	person  *person
+	at      point.Point
+	rewind  local.Rewind
+	masters []*master
+	wishes  recovery.Wishes
+	secrets secrets
 
 	// agreed is the weight of the heaviest step that the person has agreed to.
 	agreed int
@@ -136,7 +137,7 @@ func (r *run) warnOfUnused(facts []recovery.Master, c recovery.Choice) {
 				r.Warn("no voter is named %q, only %s", name, strings.Join(known, ", "))
 			}
 		}
-		*names = slices.DeleteFunc(slices.Clone(*names), isUnused) // hints repeat the flags
+		r.Revise(names, slices.DeleteFunc(slices.Clone(*names), isUnused)) // hints repeat the flags
 	}
 	if r.options.use != "" && c.Action == recovery.AskHistory {
 		r.Warn("no history is named %q", r.options.use)
@@ -203,7 +204,7 @@ func (r *run) take(ctx context.Context, c recovery.Choice) error {
 	err = r.perform(ctx, c)
 	r.setback = nil
 	// Only the restored data tells a new machine that etcd has a password. The trial comes before any plan.
-	if errors.Is(err, datadir.ErrLogin) && r.Interactive() && r.logins < command.CodeTries {
+	if errors.Is(err, datadir.ErrLogin) && r.Interactive() && r.logins < session.CodeTries {
 		r.report.Steps = r.report.Steps[:len(r.report.Steps)-1]
 		return r.askLogin(ctx, recovery.Choice{Found: err.Error()})
 	}
@@ -233,12 +234,15 @@ func (r *run) remember(ctx context.Context, c recovery.Choice) {
 
 // preview ends a run that changes nothing. The restore point that the person has named must exist.
 func (r *run) preview(ctx context.Context, c recovery.Choice) error {
+	if err := r.askFirst(ctx, c); err != nil {
+		return err
+	}
 	isByHand := len(c.ByHand) > 0 && r.wishes.Point != ""
 	if (c.Action != recovery.Rewind && !isByHand) || r.options.file != "" {
 		return r.conclude(c)
 	}
 	m, step := append(r.named(c.On), r.masters...)[0], task(local.FindPoint)
-	step.At = local.Point{ID: r.at.ID, Revision: r.at.Revision, Time: r.at.Time}
+	step.Rewind = r.rewind
 	secrets, lacksSecret := m.lent, false
 	if !r.at.Time.IsZero() { // only the change log has the revision of a time
 		reading, err := r.readingSecrets(ctx, m)
@@ -260,6 +264,19 @@ func (r *run) preview(ctx context.Context, c recovery.Choice) error {
 	}
 	r.report.Choice = c
 	return r.conclude(c)
+}
+
+// askFirst returns the error with which the operation of a step would refuse. If that cannot be asked before
+// something has changed, it says so.
+func (r *run) askFirst(ctx context.Context, c recovery.Choice) error {
+	isReady := len(c.Clears) == 0 && !slices.ContainsFunc(r.named(c.On), func(m *master) bool { return m.facts.Blank })
+	switch {
+	case local.CanAsk(c.Order) && isReady:
+		return r.onAll(ctx, local.Step{Order: c.Order, Task: local.DryRun}, r.named(c.On))
+	case c.Action.Weight() >= recovery.Rejoin.Weight():
+		r.Note("not checked: the preconditions of this step, which it checks itself before its change")
+	}
+	return nil
 }
 
 // hasOtherWay reports whether package recovery knows what to do after a step has failed in this way.
@@ -320,7 +337,7 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		r.Note("the recovery is unfinished, and etcd may be stopped; %s", again)
 	case fail.ExitCode(err) != fail.Usage: // else the same words would fail again
-		err = fail.Hint(err, hint.Join("; ", command.AdviceFor(err), again))
+		err = fail.Hint(err, hint.Join("; ", session.AdviceFor(err), again))
 	}
 	if r.mayBeStopped && ctx.Err() == nil && errors.Is(err, remote.ErrEnded) {
 		r.Note("the recovery is unfinished: etcd and the control plane MAY BE STOPPED on every master")

@@ -12,9 +12,9 @@ import (
 
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
-	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
@@ -27,7 +27,7 @@ type secrets struct {
 	planCode, joinCode string
 	identities         []age.Identity
 	// daemon are S3 keys of the role backup. reading are those that can also read backups.
-	daemon  setup.Keys
+	daemon  config.S3Keys
 	reading local.Secrets
 	// holder is the master that has got those keys and the identity; nil if none has.
 	holder *master
@@ -36,7 +36,7 @@ type secrets struct {
 // readFiles comes before any connection, so that a typo changes nothing.
 func (r *run) readFiles(ctx context.Context) (err error) {
 	o, s := r.options, &r.secrets
-	s.reading, s.planCode = local.ExportedKeys(), os.Getenv(command.CodeVariable)
+	s.reading.Keys, s.planCode = local.ExportedKeys(), os.Getenv(session.CodeVariable)
 	var keys string
 	for _, f := range []struct{ flag, into *string }{
 		{&o.cardFile, &s.card},
@@ -55,13 +55,13 @@ func (r *run) readFiles(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.identities, err = (&command.Session{Call: r.Call, Config: &config.Config{}}).Identities()
+	s.identities, err = r.With(new(config.Config)).Identities()
 	return err
 }
 
 // readAzureSecret leaves a path to the masters if this machine has no such file, or none for this user.
 func (r *run) readAzureSecret() error {
-	path := cmp.Or(r.Flags.Azure.KeyFile, r.Flags.Azure.SASTokenFile)
+	path := cmp.Or(r.Typed(session.AzureKeyFile), r.Typed(session.AzureTokenFile))
 	if path == "" || len(r.options.hosts) == 0 {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (r *run) card(ctx context.Context) (string, error) {
 	return out.Card, err
 }
 
-func (r *run) askKeys(ctx context.Context, role string) (k setup.Keys, err error) {
+func (r *run) askKeys(ctx context.Context, role string) (k config.S3Keys, err error) {
 	k.ID, err = r.person.ask(ctx, term.Ask, "S3 access key ID ("+role+"):")
 	if err == nil && k.ID != "" {
 		k.Secret, err = r.person.ask(ctx, term.AskSecret, "S3 secret key (input is hidden):")
@@ -123,7 +123,7 @@ func (r *run) askKeys(ctx context.Context, role string) (k setup.Keys, err error
 }
 
 // daemonKeys returns the keys that stewardd keeps on new masters.
-func (r *run) daemonKeys(ctx context.Context, host string) (_ setup.Keys, err error) {
+func (r *run) daemonKeys(ctx context.Context, host string) (_ config.S3Keys, err error) {
 	switch {
 	case r.secrets.daemon.ID != "":
 	case r.Interactive():
@@ -160,9 +160,9 @@ func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, err
 // askIdentities asks again for one that does not fit. An older backup or kit may need it all the same, so a
 // person who repeats it is believed.
 func (r *run) askIdentities(ctx context.Context, store recovery.Store) error {
-	for range command.CodeTries {
+	for range session.CodeTries {
 		before := publicKeys(r.secrets.identities)
-		ids, err := (&command.Session{Call: r.Call}).AskIdentities(ctx)
+		ids, err := r.AskIdentities(ctx)
 		r.secrets.identities = ids
 		if err != nil || len(ids) == 0 || slices.Equal(publicKeys(ids), before) {
 			return err
@@ -258,7 +258,7 @@ func (r *run) askJoinCode(ctx context.Context) (isLost bool, err error) {
 			hint.F("{steward recover --join-code-file FILE}; if it is lost: {steward recover --new-code}"))
 	}
 	const prompt = `Join code of steward setup, or another master's new one ("lost" replaces it; input is hidden):`
-	for range command.CodeTries {
+	for range session.CodeTries {
 		var text string
 		if text, err = r.person.ask(ctx, term.AskSecret, prompt); err != nil {
 			return false, err

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
@@ -19,7 +20,7 @@ func TestJoinCodeIsHidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = errors.Join(screen.Close(), device.Close()) }()
-	call := &command.Call{Env: command.Env{Stdin: device, Stderr: device}, Flags: &command.Shared{}}
+	call := &command.Call{Session: session.New(session.Env{Stdin: device, Stderr: device})}
 	r := &run{Call: call, options: &options{}, person: &person{Call: call}}
 	isLost := make(chan bool, 1)
 	go func() {

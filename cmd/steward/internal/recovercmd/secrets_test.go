@@ -7,10 +7,10 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/integration/forge"
 )
 
@@ -47,18 +47,23 @@ func TestCheckIdentities(t *testing.T) {
 	}
 }
 
+func runOverSSH() *run {
+	return &run{Call: &command.Call{Session: session.New(session.Env{})}, options: &options{hosts: []string{"m1"}}}
+}
+
 // TestAzureSecretIsReadHere also has a path that exists only on the masters.
 func TestAzureSecretIsReadHere(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/here", []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for flags, want := range map[config.Azure]string{
-		{KeyFile: dir + "/here"}: "secret\n", {SASTokenFile: dir + "/here"}: "secret\n", {KeyFile: dir + "/there"}: "",
-	} {
-		r := &run{Call: &command.Call{Flags: &command.Shared{Azure: flags}}, options: &options{hosts: []string{"m1"}}}
-		if err := r.readAzureSecret(); err != nil || r.Sources.AzureSecret != want {
-			t.Errorf("%+v: got %q, %v; want %q", flags, r.Sources.AzureSecret, err, want)
+	for _, setting := range []session.Setting{session.AzureKeyFile, session.AzureTokenFile} {
+		for file, want := range map[string]string{"/here": "secret\n", "/there": ""} {
+			r := runOverSSH()
+			r.Set(setting, dir+file)
+			if err := r.readAzureSecret(); err != nil || r.Sources.AzureSecret != want {
+				t.Errorf("--%s %s: got %q, %v; want %q", setting.Flag, file, r.Sources.AzureSecret, err, want)
+			}
 		}
 	}
 }
@@ -76,7 +81,7 @@ func (w *lookingWorker) Look(_ context.Context, secrets local.Secrets) (recovery
 func TestAzureSecretIsPassedOn(t *testing.T) {
 	w := &lookingWorker{}
 	m := &master{Worker: w, card: "card"}
-	r := &run{Call: &command.Call{Flags: &command.Shared{}}, options: &options{hosts: []string{"m1"}}}
+	r := runOverSSH()
 	r.Sources.AzureSecret, r.masters = "secret", []*master{m}
 	forge.Must(r.look(t.Context()))
 	forge.Must(m.Do(t.Context(), local.Step{}, local.Secrets{}, ignorePlan))

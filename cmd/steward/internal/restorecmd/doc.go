@@ -1,3 +1,3 @@
-// Package restorecmd has `steward restore` and `steward drill`: their flags, questions and output. Package
-// restore/planner checks and decides the restore of a whole cluster. Begin at [Command] and [Drill].
+// Package restorecmd has `steward restore` and `steward drill`: mostly their flags. Package
+// operation/restores does the work. Begin at [Command] and [Drill].
 package restorecmd

@@ -14,9 +14,10 @@ import (
 	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/operation/restores"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/kubecmd"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -27,10 +28,10 @@ import (
 
 type drillOptions struct {
 	point     command.PointOptions
-	objects   kubecmd.ObjectOptions
+	objects   source.Objects
 	apiServer string
 	noAPI     bool
-	deletions deletionCheck
+	deletions restores.DeletionCheck
 	at        *point.Located
 }
 
@@ -52,9 +53,9 @@ file, or one that succeeds from this machine's standby: pass --no-standby there.
 		Flags: slices.Concat(d.point.MomentFlags(), []*command.Flag{
 			command.String(&d.apiServer, "kube-apiserver", "`FILE` of the API server to start").DefaultText("from $PATH"),
 			command.Bool(&d.noAPI, "no-api", "start no API server"),
-		}, d.objects.Flags()),
+		}, command.ObjectFlags(&d.objects)),
 		Uses: command.Reading | command.Spool,
-		Run: func(ctx context.Context, s *command.Session) error {
+		Run: func(ctx context.Context, s *command.Call) error {
 			err := d.run(ctx, s)
 			if err == nil {
 				warnOfLayout(s)
@@ -64,13 +65,13 @@ file, or one that succeeds from this machine's standby: pass --no-standby there.
 	}
 }
 
-func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
+func (d *drillOptions) run(ctx context.Context, s *command.Call) error {
 	o, err := d.resolve(ctx, s)
 	if err != nil {
 		return err
 	}
-	d.deletions.view = backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}
-	defer d.deletions.warn(ctx, s)
+	d.deletions.View = backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}
+	defer d.deletions.Warn(ctx, s.Session)
 	if o.File != "" {
 		return d.drillFile(ctx, s, o)
 	}
@@ -93,7 +94,7 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	if unrecorded == nil {
-		command.NoteUnpinned(s, o.Repo)
+		session.NoteUnpinned(s.Session, o.Repo)
 	} else if res.OK {
 		return fail.Hint(fmt.Errorf("the drill has succeeded, but is not recorded: %w", unrecorded),
 			"allow writing to coordination/drills/ (the role restore of docs/reference/security.md)")
@@ -103,15 +104,15 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	if res.OK {
 		return nil
 	}
-	return command.Wanting(res.Advice.Or(hint.F("delete nothing; take a good backup now: {steward backup create}")),
+	return session.Wanting(res.Advice.Or(hint.F("delete nothing; take a good backup now: {steward backup create}")),
 		"the drill has failed: %s", res.Problem)
 }
 
 // warnOfDrop comes after the drill, whose times must be those of a restore.
-func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
-	bounded, cancel := context.WithTimeout(ctx, lossPatience)
+func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Call) {
+	bounded, cancel := context.WithTimeout(ctx, restores.LossPatience)
 	defer cancel()
-	switch drop, err := checkup.FindKeyDrop(bounded, d.at, d.deletions.view); {
+	switch drop, err := checkup.FindKeyDrop(bounded, d.at, d.deletions.View); {
 	case drop != nil:
 		s.Alert("MOST KEYS ARE GONE at this point: %d of %d are left.", drop.Left, drop.Before.Keys)
 		s.Note("  They were there at revision %d.", drop.Before.Revision)
@@ -121,7 +122,7 @@ func (d *drillOptions) warnOfDrop(ctx context.Context, s *command.Session) {
 }
 
 // warnOfLayout fails no drill: it says nothing about the backups, nor about other masters.
-func warnOfLayout(s *command.Session) {
+func warnOfLayout(s *command.Call) {
 	m := s.Machine()
 	own, _ := m.Named(s.EtcdName())
 	err := cluster.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
@@ -132,11 +133,11 @@ func warnOfLayout(s *command.Session) {
 }
 
 // drillFile records nothing: a file says nothing about the backups of a store.
-func (d *drillOptions) drillFile(ctx context.Context, s *command.Session, o drill.Options) error {
+func (d *drillOptions) drillFile(ctx context.Context, s *command.Call, o drill.Options) error {
 	var file *foreign.File
 	defer func() { file.Close() }()
 	o.OpenFile = func(ctx context.Context) (_ *foreign.File, err error) {
-		if file, err = d.objects.File.Examine(ctx, s); err == nil {
+		if file, err = d.objects.File.Examine(ctx, s.Session); err == nil {
 			s.Note("revision %d of %s", file.Revision, file)
 		}
 		return file, foreign.Wanting(err)
@@ -148,39 +149,39 @@ func (d *drillOptions) drillFile(ctx context.Context, s *command.Session, o dril
 	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res) }); err != nil || res.OK {
 		return err
 	}
-	return command.Wanting(res.Advice.Or(hint.Plain("try another backup")), "the drill has failed: %s", res.Problem)
+	return session.Wanting(res.Advice.Or(hint.Plain("try another backup")), "the drill has failed: %s", res.Problem)
 }
 
 // answerStandbyDrill prints a drill that started from the standby. It is not recorded: it proves neither that
 // the stored snapshot can be read, nor how long other machines need.
-func answerStandbyDrill(s *command.Session, res drill.Result) error {
+func answerStandbyDrill(s *command.Call, res drill.Result) error {
 	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res) }); err != nil {
 		return err
 	}
 	s.Note("started from the standby in %s", res.Standby)
 	if !res.OK {
-		return command.Wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
+		return session.Wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
 	}
 	s.Note("not recorded, because the stored snapshot was not read; for that, use --no-standby")
 	return nil
 }
 
-func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill.Options, err error) {
+func (d *drillOptions) resolve(ctx context.Context, s *command.Call) (o drill.Options, err error) {
 	o = drill.Options{
-		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update,
-		Note: s.Note, Inspect: d.deletions.inspect,
+		Host: session.Hostname(), Etcd: []string{source.OwnProgram(), drillEtcdName}, Progress: s.Bars.Update,
+		Note: s.Note, Inspect: d.deletions.Inspect,
 		Located: func(at *point.Located) {
-			d.at, d.deletions.at.Timeline = at, at.Timeline
+			d.at, d.deletions.At.Timeline = at, at.Timeline
 			s.NoteUnusualPoint(at.Resolved())
 		},
-		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
+		StandbyCache: d.objects.Standby.Cache(s.Session), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
 		Quota: s.Quota(),
 	}
-	if o.Standby, err = d.objects.Standby.Dir(s); err != nil {
+	if o.Standby, err = d.objects.Standby.Dir(s.Session); err != nil {
 		return o, err
 	}
 	d.point.ID = s.Arg(0)
-	if o.Point, err = d.point.Point(s.Call); err != nil {
+	if o.Point, err = d.point.Point(s); err != nil {
 		return o, err
 	}
 	program, err := d.apiServerProgram(s)
@@ -194,7 +195,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 		o.NoAPI = "skipped with --no-api"
 		return o, nil
 	}
-	objects, err := d.objects.Kube(ctx, s.Call, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
+	objects, err := d.objects.Kube(ctx, s.Session, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
 	keys, _ := objects.Keys.(rehearse.Keys)
 	o.API = func(ctx context.Context, e drill.Etcd, report *coord.Drill) error {
 		res, err := rehearse.Run(ctx, rehearse.Options{
@@ -208,8 +209,8 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 }
 
 // openSource opens the repository, unless a file is rehearsed.
-func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *drill.Options) (err error) {
-	if err := d.objects.File.Check(s.Call, &d.objects.Standby.Use); err != nil {
+func (d *drillOptions) openSource(ctx context.Context, s *command.Call, o *drill.Options) (err error) {
+	if err := d.objects.File.Check(s.Session, "standby"); err != nil {
 		return err
 	}
 	if o.File = d.objects.File.Name; o.File != "" {
@@ -222,13 +223,13 @@ func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *dr
 	if s.TypedIdentities, err = s.IdentitiesFor(ctx, o.Point); err != nil {
 		return err
 	}
-	from, err := source.View(ctx, s, &source.Request{Use: source.Examining, Point: o.Point})
+	from, err := source.View(ctx, s.Session, &source.Request{Use: source.Examining, Point: o.Point})
 	o.Repo, o.Identities, o.Scratch = from.Repo, from.Identities, from.Scratch
 	return err
 }
 
 // apiServerProgram returns the absolute path of kube-apiserver; "" if none was named and none is found.
-func (d *drillOptions) apiServerProgram(s *command.Session) (string, error) {
+func (d *drillOptions) apiServerProgram(s *command.Call) (string, error) {
 	named := d.apiServer
 	if named != "" && d.noAPI {
 		return "", s.Usage("--kube-apiserver and --no-api are mutually exclusive")

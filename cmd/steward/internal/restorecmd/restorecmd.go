@@ -3,8 +3,8 @@ package restorecmd
 import (
 	"context"
 
+	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/restore/drill"
 	"etcd-steward/restore/survivor"
 )
@@ -23,22 +23,16 @@ steward restore --to-time TIME [flags]`
 	return g
 }
 
-// These commands are hidden. etcd and bbolt can end their process, and so each has one of its own.
-const (
-	serveName     = fromfile.ServeName
-	checkerName   = fromfile.CheckerName
-	drillEtcdName = "drill-etcd"
-)
+const drillEtcdName = "drill-etcd"
 
-func ownProgram() string { return fromfile.OwnProgram() }
-
-// Children returns the hidden commands that restores and drills start.
+// Children returns the hidden commands that restores and drills start. etcd and bbolt can end their process,
+// and so each has one of its own.
 func Children() []*command.Spec {
 	return []*command.Spec{{
-		Name: serveName, Hidden: true, Args: "[MEMBER]", Summary: "replay the log of a copied data directory",
+		Name: source.ServeName, Hidden: true, Args: "[MEMBER]", Summary: "replay the log of a copied data directory",
 		RunBare: func(ctx context.Context, c *command.Call) error { return survivor.Serve(ctx, c.Arg(0)) },
 	}, {
-		Name: checkerName, Hidden: true, Args: "FILE", Summary: "print the damage of a db file",
+		Name: source.CheckerName, Hidden: true, Args: "FILE", Summary: "print the damage of a db file",
 		RunBare: func(ctx context.Context, c *command.Call) error {
 			return survivor.CheckDatabase(ctx, c.Arg(0), c.Stdout)
 		},

@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -20,7 +21,7 @@ import (
 
 type verifyOptions struct {
 	point            command.PointOptions
-	standby          command.StandbyOptions
+	standby          session.StandbyOptions
 	clusterID, first string
 }
 
@@ -36,7 +37,7 @@ compaction: kube-apiserver requests one about ten minutes after its start. Users
 are not compared. The restore point is the one that the restore has recorded, unless --cluster-id, --id,
 --to-revision and --first-revision name it.`,
 		Examples: []string{"steward restore verify --identity steward-identity.txt"},
-		Flags:    append(v.originFlags(), v.point.WithoutFlag(), v.standby.SkipFlag()),
+		Flags:    append(v.originFlags(), v.point.WithoutFlag(), command.NoStandbyFlag(&v.standby)),
 		Uses:     command.Reading | command.Etcd | command.Spool,
 		Run:      v.run,
 	}
@@ -51,9 +52,9 @@ func (v *verifyOptions) originFlags() []*command.Flag {
 	}
 }
 
-func (v *verifyOptions) run(ctx context.Context, s *command.Session) (err error) {
+func (v *verifyOptions) run(ctx context.Context, s *command.Call) (err error) {
 	o := restore.ReadbackOptions{
-		Without: strings.Join(v.point.Without, ","), StandbyCache: v.standby.Cache(s),
+		Without: strings.Join(v.point.Without, ","), StandbyCache: v.standby.Cache(s.Session),
 		Progress: s.Bars.Update, Located: func(p point.Resolved) { s.NotePoint("", p) },
 		Note: func(n string) { s.Note("%s", n) },
 	}
@@ -85,7 +86,7 @@ func (v *verifyOptions) run(ctx context.Context, s *command.Session) (err error)
 }
 
 // namedOrigin returns the origin that the flags name; the zero one without them.
-func (v *verifyOptions) namedOrigin(s *command.Session) (o restore.Origin, err error) {
+func (v *verifyOptions) namedOrigin(s *command.Call) (o restore.Origin, err error) {
 	flags := command.Variables(v.originFlags())
 	if !s.Given(flags...) {
 		return o, nil
@@ -95,7 +96,7 @@ func (v *verifyOptions) namedOrigin(s *command.Session) (o restore.Origin, err e
 			return o, s.Usage("missing flag: %s", s.FlagName(f))
 		}
 	}
-	at, err := v.point.Point(s.Call)
+	at, err := v.point.Point(s)
 	if err != nil {
 		return o, err
 	}
@@ -114,7 +115,7 @@ func (v *verifyOptions) namedOrigin(s *command.Session) (o restore.Origin, err e
 }
 
 // findRestoredMembers surveys the cluster, and chooses the members to verify.
-func findRestoredMembers(ctx context.Context, s *command.Session, o *restore.ReadbackOptions) (err error) {
+func findRestoredMembers(ctx context.Context, s *command.Call, o *restore.ReadbackOptions) (err error) {
 	if o.Access, err = s.ReadAccess(); err != nil {
 		return err
 	}
@@ -164,19 +165,19 @@ func readbackPage(p *term.Page, res restore.ReadbackResult) {
 }
 
 // readbackVerdict returns the worst result of any member.
-func (v *verifyOptions) readbackVerdict(s *command.Session, res restore.ReadbackResult) error {
+func (v *verifyOptions) readbackVerdict(s *command.Call, res restore.ReadbackResult) error {
 	var unread, unknown error
 	for _, m := range res.Members {
 		switch {
 		case m.Different > 0:
-			return command.Wanting("stop that member; replace it if a majority is ok, else restore again without --standby (docs/backup/drills.md)",
+			return session.Wanting("stop that member; replace it if a majority is ok, else restore again without --standby (docs/backup/drills.md)",
 				"member %s: %s from the restore point", m.Name,
 				term.Counted(int(m.Different), "key differs", "keys differ"))
 		case m.Err != nil:
-			unread = fail.New(fail.Failed, command.Answered(fmt.Errorf("verify member %s: %w", m.Name, m.Err)),
+			unread = fail.New(fail.Failed, session.Answered(fmt.Errorf("verify member %s: %w", m.Name, m.Err)),
 				fail.AdviceOf(m.Err).Or(hint.F("check the member, then try again: {steward health}")))
 		case m.Unknown > 0:
-			unknown = fail.New(fail.Failed, command.Answered(fmt.Errorf(
+			unknown = fail.New(fail.Failed, session.Answered(fmt.Errorf(
 				"member %s: cannot compare %s: etcd has compacted revision %d", m.Name,
 				term.Counted(int(m.Unknown), "changed key", "changed keys"), res.First)),
 				hint.F("review the changes: %s", v.diffCommand(s, res.Origin)))
@@ -186,7 +187,7 @@ func (v *verifyOptions) readbackVerdict(s *command.Session, res restore.Readback
 }
 
 // diffCommand returns the command that compares the origin with the present keys of the same cluster.
-func (v *verifyOptions) diffCommand(s *command.Session, o restore.Origin) hint.Text {
+func (v *verifyOptions) diffCommand(s *command.Call, o restore.Origin) hint.Text {
 	return hint.F("{steward keys diff --live --from-id %s --from-revision %d %s %s}", o.Snapshot, o.Revision,
 		s.CommonArgs(), s.Repeat(&v.point.Without))
 }

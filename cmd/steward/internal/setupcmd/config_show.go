@@ -54,7 +54,7 @@ type shownConfig struct {
 	Machine   shownMachine `json:"machine"`
 }
 
-func configShow(_ context.Context, s *command.Session) error {
+func configShow(_ context.Context, s *command.Call) error {
 	cfg := s.Config
 	out := shownConfig{File: cfg.Path(), Settings: cfg.Effective(), Machine: showMachine(s.Machine())}
 	var err error
@@ -307,10 +307,10 @@ func (s shownMachine) printFields(p *term.Page, now time.Time) {
 		}
 		places = append(places, "etcd as "+string(place.Kind)+", "+place.File+" ("+place.Why+pki+")")
 	}
-	fields = append(fields, command.RepeatedFields("Control plane", parts)...)
-	fields = append(fields, command.RepeatedFields("Distribution", commands)...)
-	fields = append(fields, command.RepeatedFields("Prepared for", places)...)
-	fields = append(fields, command.RepeatedFields("Problems", s.Problems)...)
+	fields = append(fields, term.RepeatedFields("Control plane", parts)...)
+	fields = append(fields, term.RepeatedFields("Distribution", commands)...)
+	fields = append(fields, term.RepeatedFields("Prepared for", places)...)
+	fields = append(fields, term.RepeatedFields("Problems", s.Problems)...)
 	if len(s.Missed) > 0 {
 		fields = append(fields, "Way out", strings.Join(s.Missed, ", ")+": "+host.WayOut)
 	}
@@ -352,7 +352,7 @@ func (e shownEtcd) fields(now time.Time) []string {
 		"  Unclear", e.unclear(),
 		"  Not changed", e.ReadOnly,
 		"  Problem", e.Problem,
-	}, command.RepeatedFields("  Certificates", certificates)...)
+	}, term.RepeatedFields("  Certificates", certificates)...)
 }
 
 // unclear returns the settings that cannot be determined from files, by their reasons.

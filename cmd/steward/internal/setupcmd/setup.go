@@ -1,35 +1,29 @@
 package setupcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
-	"time"
 
-	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/timeline"
-	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/enroll"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
 type setupOptions struct {
-	join, newCode, pin, caKeys bool
-	card, undo, janitor, heal  bool
-	codeFile, keysFile         string
-	newIdentity, cardFile      string
-	secondaries                []string
+	enroll.Options
+	caKeys, heal, card, undo     bool
+	codeFile, keysFile, cardFile string
 }
 
 // Setup returns `steward setup`.
@@ -53,11 +47,11 @@ signed are ignored. docs/start/install.md has the details.`,
 			"steward setup --join --store s3://backups/prod",
 		},
 		Flags: []*command.Flag{
-			command.Bool(&o.join, "join", "take the first master's settings, with its join code"),
+			command.Bool(&o.Join, "join", "take the first master's settings, with its join code"),
 			command.String(&o.codeFile, "code-file", "`FILE` with the join code, - for standard input"),
-			command.Bool(&o.newCode, "new-code", "replace the join code, if it is lost or was disclosed"),
-			command.Bool(&o.pin, "pin", "trust only the masters that have joined"),
-			command.String(&o.newIdentity, "new-identity", "create an age identity in `FILE`"),
+			command.Bool(&o.NewCode, "new-code", "replace the join code, if it is lost or was disclosed"),
+			command.Bool(&o.Pin, "pin", "trust only the masters that have joined"),
+			command.String(&o.NewIdentity, "new-identity", "create an age identity in `FILE`"),
 			command.String(&o.keysFile, "s3-keys-file",
 				"`FILE` with the S3 key ID and secret on two lines, as CSV or as JSON; - for standard input"),
 			command.Bool(&o.caKeys, "ca-keys",
@@ -66,14 +60,12 @@ signed are ignored. docs/start/install.md has the details.`,
 			command.Bool(&o.card, "card", "only print the recovery card"),
 			command.Rare(command.String(&o.cardFile, "from-card", "only write the settings of the recovery card in `FILE`"))[0],
 			command.Bool(&o.undo, "undo", "stop stewardd, set its configuration aside; backups stay"),
-			command.Bool(&o.janitor, "janitor", "with --join: verify and prune here, which needs no etcd"),
-			command.List(&o.secondaries, "secondary", "with --janitor: also for the masters' further etcd `NAME`"),
+			command.Bool(&o.Janitor, "janitor", "with --join: verify and prune here, which needs no etcd"),
+			command.List(&o.Secondaries, "secondary", "with --janitor: also for the masters' further etcd `NAME`"),
 		},
 		Uses:      command.Changing | command.Azure | command.DryRun,
 		Verbatim:  true, // it would make a flag of another run permanent
-		Changes:   command.ChangesSystem,
-		OnlyShows: func(*command.Call) bool { return o.card },
-		Configure: func(_ *command.Call, c *config.Options) { c.Rewrites = true },
+		Operation: enroll.Operation.Unless(&o.card),
 		RunBare:   o.run,
 	}
 }
@@ -86,66 +78,84 @@ func (o *setupOptions) run(ctx context.Context, c *command.Call) (err error) {
 		return fail.New(fail.Usage, errors.New("setup needs root"),
 			hint.F("run it with sudo; or take backups without root, beginning with: {steward identity new}"))
 	}
-	if o.card {
-		return showCard(ctx, c)
-	}
-	if c.Given(&o.cardFile) {
+	switch {
+	case o.card:
+		out, err := enroll.Card(ctx, c.Session)
+		if err != nil {
+			return err
+		}
+		return c.Answer(out, func(p *term.Page) { p.Verbatim(out.Card) })
+	case o.cardFile != "":
 		return applyCard(ctx, c, o.cardFile)
-	}
-	u := &setupRun{
-		Session: &command.Session{Call: c}, options: o,
-		machine: setup.Machine{Root: "/", Now: time.Now()}, result: setupResult{DryRun: c.Flags.DryRun},
-	}
-	switch u.service, err = setup.InspectService(ctx); {
-	case err != nil:
-		return err
 	case o.undo:
-		return u.undoSetup(ctx)
-	case o.janitor, u.pinsJanitor():
-		return u.setUpJanitor(ctx)
+		return enroll.Undo(ctx, c.Session)
 	}
-	return u.setUpMaster(ctx)
+	if c.Given(&o.caKeys) {
+		o.CAKeys = &o.caKeys
+	}
+	if c.Given(&o.heal) {
+		o.Heal = &o.heal
+	}
+	if err = o.readFiles(ctx, c); err == nil {
+		_, err = enroll.SetUp(ctx, c.Session, o.Options)
+	}
+	return err
+}
+
+func (o *setupOptions) readFiles(ctx context.Context, c *command.Call) error {
+	if o.keysFile != "" {
+		text, err := c.ReadFile(ctx, &o.keysFile, session.MaxCodeText)
+		if err != nil {
+			return err
+		}
+		if o.Keys, err = setup.ParseKeys(text); err != nil {
+			return c.Usage("--s3-keys-file: %v", err)
+		}
+	}
+	if o.codeFile == "" {
+		return nil
+	}
+	text, err := c.ReadFile(ctx, &o.codeFile, session.MaxCodeText)
+	if err != nil {
+		return err
+	}
+	code, err := setup.ParseJoinCode(text)
+	o.JoinCode = &code
+	return err
 }
 
 func (o *setupOptions) checkFlags(c *command.Call) error {
-	f := c.Flags
 	// The first flag of a rule excludes the others. The card describes the daemon's configuration, so no
 	// flag may change that.
-	for _, rule := range [][]command.Variable{
-		append([]command.Variable{
-			&o.card, &o.undo, &o.join, &o.pin, &o.newCode, &o.newIdentity, &o.keysFile, &o.caKeys, &f.Trust,
-		}, f.Settings()...),
-		append([]command.Variable{
-			&o.cardFile, &o.card, &o.undo, &o.join, &o.pin, &o.newCode, &o.newIdentity, &o.keysFile,
-			&o.caKeys, &f.Trust,
-		}, f.Settings()...),
-		{&o.janitor, &o.cardFile, &o.card, &o.caKeys, &o.undo},
-		{&o.undo, &o.caKeys, &o.join, &o.newCode, &o.newIdentity, &o.keysFile},
-		{&o.undo, &f.Recipients, &f.NoEncryption},
-		{&o.join, &o.newCode, &o.newIdentity, &f.Recipients, &f.NoEncryption},
-		{&o.pin, &o.undo, &o.newCode},
-		{&o.newIdentity, &f.Recipients, &f.NoEncryption},
-		{&o.keysFile, &f.S3Profile},
-		{&o.heal, &o.card, &o.cardFile, &o.undo, &o.janitor},
+	settings := strings.Join(c.Line.Overriding(), " ")
+	for _, rule := range []string{
+		"card undo join pin new-code new-identity s3-keys-file ca-keys trust " + settings,
+		"from-card card undo join pin new-code new-identity s3-keys-file ca-keys trust " + settings,
+		"janitor from-card card ca-keys undo",
+		"undo ca-keys join new-code new-identity s3-keys-file recipient no-encryption",
+		"join new-code new-identity recipient no-encryption",
+		"pin undo new-code",
+		"new-identity recipient no-encryption",
+		"s3-keys-file s3-profile",
+		"heal card from-card undo janitor",
 	} {
-		for _, other := range rule[1:] {
-			if c.Given(rule[0]) && c.Given(other) {
-				return c.Usage("%s cannot be combined with %s", c.FlagName(rule[0]), c.FlagName(other))
-			}
+		names := strings.Fields(rule)
+		if i := slices.IndexFunc(names[1:], c.Line.Has); c.Line.Has(names[0]) && i >= 0 {
+			return c.Usage("--%s cannot be combined with --%s", names[0], names[1+i])
 		}
 	}
-	switch path := c.GivenOrEnv(&f.Config); {
-	case c.Given(&f.SigningKeyFile):
+	switch path := c.Value(session.ConfigFile); {
+	case c.IsSet(session.SigningKeyFile):
 		return c.Usage("stewardd would not use --signing-key-file: set trust.key_file in %s", config.DefaultPath)
-	case f.S3OldestVersions:
+	case c.Flags.S3OldestVersions:
 		return c.Usage("stewardd would not use --s3-oldest-versions")
-	case o.janitor && !o.join:
+	case o.Janitor && !o.Join:
 		return c.Usage("--janitor requires --join")
-	case c.Given(&o.pin) && c.Given(&o.join) && !o.janitor:
+	case c.Given(&o.Pin) && c.Given(&o.Join) && !o.Janitor:
 		return c.Usage("--pin cannot be combined with --join")
-	case c.Given(&o.secondaries) && !o.janitor:
+	case c.Given(&o.Secondaries) && !o.Janitor:
 		return c.Usage("--secondary requires --janitor: a master finds its etcds itself")
-	case c.Given(&o.codeFile) && !o.join:
+	case c.Given(&o.codeFile) && !o.Join:
 		return c.Usage("--code-file requires --join")
 	case o.codeFile == "-" && o.keysFile == "-":
 		return c.Usage("--code-file and --s3-keys-file cannot both read standard input")
@@ -155,263 +165,34 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 	return nil
 }
 
-// setupRun is one run of `steward setup`.
-type setupRun struct {
-	*command.Session
-	options *setupOptions
-	machine setup.Machine
-	service setup.Service
-	// before is the configuration without flags. The enrollment shares it.
-	before  *config.Config
-	answers setup.Answers
-	typed   typedAnswers
-	// identity is the file of a new identity, if one is created.
-	identity   []setup.File
-	etcd       timeline.Cluster
-	lookAtEtcd func(context.Context) (*probe.View, error)
-	// unprotected ends the command after its result, whose join code must not be lost.
-	unprotected error
-	// repo is nil until the directory of a new store is created.
-	repo       *repo.Repo
-	enrollment setup.Enrollment
-	result     setupResult
-	// masters are those of the roster that have published their settings.
-	masters           []repo.MasterSettings
-	isNewInstallation bool
-}
-
-// setupResult is the answer of `steward setup`.
-type setupResult struct {
-	Changed bool           `json:"changed"`
-	DryRun  bool           `json:"dry_run,omitempty"`
-	Files   []setup.Change `json:"files,omitempty"`
-	Store   string         `json:"store,omitempty"`
-	Cluster string         `json:"cluster,omitempty"`
-	// Backup is the newest one, and Revision its revision.
-	Backup     object.SnapshotID `json:"backup,omitempty"`
-	Revision   object.Revision   `json:"revision,omitempty"`
-	Recipients []string          `json:"recipients,omitempty"`
-	Identity   string            `json:"identity_file,omitempty"`
-	Masters    []trust.Pin       `json:"masters,omitempty"`
-	Pinned     bool              `json:"pinned,omitempty"`
-	Join       string            `json:"join_command,omitempty"`
-	Code       string            `json:"join_code,omitempty"` // only when it is new
-	Card       string            `json:"recovery_card,omitempty"`
-	Retention  retentionResult   `json:"retention,omitzero"`
-	// Secondaries are the further etcds of this master.
-	Secondaries []secondaryResult `json:"secondaries,omitempty"`
-	// LeftOut are those that get no backups from it.
-	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
-	// Lacking has the files of a new master that got no URLs.
-	Lacking setup.Lacking `json:"urls_missing,omitzero"`
-
-	confirmation object.Confirmation // of Backup
-
-	hosts setup.Hosts // Masters, sorted
-	// leavesOut says that the card names files which no backup has.
-	leavesOut bool
-}
-
-func (u *setupRun) setUpMaster(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{
-		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askName, u.reachStore,
-		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.readMasters,
-		u.chooseCAKeys, u.offerHealing,
-	} {
-		if err := step(ctx); err != nil {
-			return err
-		}
-	}
-	if err := checkPlugins(u.machine, u.enrollment.Roster.Settings.Recipients); err != nil {
-		return err
-	}
-	if u.options.pin {
-		if err := u.pinMasters(ctx); err != nil {
-			return err
-		}
-	}
-	return u.changeMachine(ctx)
-}
-
-// changeMachine shows what differs from the answers, asks, changes it, and proves that backups work.
-func (u *setupRun) changeMachine(ctx context.Context) error {
-	current, err := u.machine.Config()
+// applyCard is `steward setup --from-card`.
+func applyCard(ctx context.Context, c *command.Call, path string) error {
+	text, err := input.ReadArgument(ctx, path, c.Stdin, input.MaxFile)
 	if err != nil {
 		return err
 	}
-	files, err := setup.Files(u.answers, current)
+	files, err := setup.ReadCard(text)
 	if err != nil {
-		return err
+		return fail.New(fail.Usage, fmt.Errorf("%s: %w", path, err),
+			hint.F("a master that is left prints it again: {steward setup --card}"))
 	}
-	if u.originOf("trust.key_file") == "default" {
-		files = append(files, u.machine.EarlierKey(u.Config.UserKeyFile())...)
-	}
-	files = append(files, u.inheritedURLs(ctx)...)
-	// The identity comes first: no configuration names a recipient whose identity is not on disk.
-	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
-		return err
-	}
-	u.result.Changed = len(u.result.Files) > 0 || u.enrollment.ChangesRoster() ||
-		u.service != setup.Service{Enabled: true, Active: true}
-	if u.result.Changed {
-		if err := u.previewChanges("enable and restart stewardd"); err != nil {
-			return err
-		}
-	}
-	if u.result.DryRun {
-		return u.Answer(u.result, u.result.printDryRun)
-	}
-	if u.result.Changed {
-		if err := u.Confirm(ctx, "Proceed?"); err != nil {
-			return err
-		}
-		err = u.applyChanges(ctx)
-	}
-	if err == nil {
-		err = u.proveBackups(ctx)
-	}
-	if err != nil && ctx.Err() != nil && u.result.Changed {
-		u.Note("setup is unfinished: run the same command again")
+	result, err := enroll.ApplyCard(c.Session, files)
+	// After `kubeadm join`, nothing else would tell `steward recover` that this master is new.
+	isMember := c.Machine().Owner == nil && c.Machine().HasMember()
+	if err == nil && result.Changed && !result.DryRun && isMember {
+		err = local.NoteCard(c.Session)
 	}
 	if err != nil {
 		return err
 	}
-	ending := u.printInPipe
-	if term.IsTerminal(u.Stdout) {
-		ending = u.printOnTerminal
-	}
-	u.result.Lacking = u.lackingURLs()
-	err = u.Answer(u.result, ending)
-	_ = u.PrintTo(u.Stderr, func(p *term.Page) { u.result.Lacking.PrintItem(p, command.Hostname()) })
-	return cmp.Or(err, u.unprotected, u.result.unprovenSecondary())
-}
-
-// applyChanges writes no file until the store has passed its test.
-func (u *setupRun) applyChanges(ctx context.Context) error {
-	var dirs, files []setup.Change
-	for _, c := range u.result.Files {
-		if c.Mode.IsDir() {
-			dirs = append(dirs, c)
-		} else {
-			files = append(files, c)
+	return c.Answer(result, func(p *term.Page) {
+		for _, f := range result.Files {
+			p.Line("%s %s", f.Action, f.Path)
 		}
-	}
-	if err := setup.MarkPending(ctx, u.before.Trust.RosterKey); err != nil {
-		return err
-	}
-	if err := u.machine.Apply(dirs); err != nil {
-		return err
-	}
-	if err := u.testStore(ctx); err != nil {
-		if !u.service.Pending {
-			_ = setup.ClearPending() // no file has changed; a mark that stays only costs a restart
+		if result.DryRun {
+			p.Line("dry run: nothing was changed")
+			return
 		}
-		return err
-	}
-	if err := setup.StopWatcher(ctx); err != nil {
-		return err
-	}
-	if name, _ := filepath.Abs(u.options.newIdentity); u.Given(&u.options.newIdentity) {
-		if err := setup.NoteIdentity(u.StateDir(), name); err != nil {
-			return err
-		}
-	}
-	if err := u.machine.Apply(files); err != nil {
-		return err
-	}
-	if u.identity != nil {
-		u.Note("created the identity %s", u.identity[0].Path)
-	}
-	if err := setup.ForgetURLs(u.StateDir()); err != nil {
-		return err
-	}
-	return setup.StartDaemon(ctx)
-}
-
-func (u *setupRun) previewChanges(last string) error {
-	return u.Preview(func(p *term.Page) {
-		p.Line("")
-		for _, c := range u.result.Files {
-			if c.Action == setup.SetAside {
-				p.Line("rename %s to %s", c.Path, c.Kept)
-				continue
-			}
-			if p.Wide || u.result.DryRun || c.Action == setup.Repair {
-				p.Line("%s %s (%s:%s %04o)", c.Action, c.Path, c.Owner, c.Group, c.Mode.Perm())
-			} else {
-				p.Line("%s %s", c.Action, c.Path)
-			}
-			if c.Kept != "" {
-				p.Line("  keeping the old one as %s", c.Kept)
-			}
-			switch {
-			case c.Secret || c.Action == setup.Repair || !p.Wide && !u.result.DryRun:
-			case c.Mode.Type() == fs.ModeSymlink:
-				p.Line("    -> %s", c.Content)
-			case strings.HasSuffix(c.Path, ".pem"):
-				p.Line("    a copy of %s", u.Config.S3.CAFile)
-			default:
-				for line := range strings.Lines(string(c.Content)) {
-					p.Verbatim("    " + line)
-				}
-			}
-		}
-		if u.options.pin { // the person must compare these keys with the masters'
-			p.Line("pin these keys in trust.hosts:")
-			for _, pin := range u.answers.Hosts {
-				p.Line("  - %s", pin)
-			}
-		}
-		if heal := u.answers.Heal; heal != nil && *heal != u.before.Clusters[0].Heal.Enabled {
-			p.Line("%s", healingChange(*heal))
-		}
-		if u.enrollment.ReplacesCode() {
-			p.Caution("replace the join code: the other masters and any janitor must join again")
-			p.Line("  earlier recovery cards become outdated: keep the new one")
-		}
-		if u.enrollment.ChangesRoster() {
-			p.Line("list this master's signing key in the store's roster")
-		}
-		p.Line("%s", last)
-		if len(u.result.Files) > 0 && !u.options.undo && !p.Wide && !u.result.DryRun && !u.Flags.Yes {
-			p.Line("To see what the files will contain, add --dry-run.")
-		}
-	})
-}
-
-func (r setupResult) printDryRun(p *term.Page) {
-	if r.Changed {
-		p.Line("dry run: nothing was changed")
-	} else {
-		p.Line("unchanged")
-	}
-}
-
-// undoSetup reads no configuration, so it also works with an invalid one.
-func (u *setupRun) undoSetup(ctx context.Context) error {
-	u.result.Files = u.machine.Undo()
-	u.result.Changed = len(u.result.Files) > 0 || u.service.Enabled || u.service.Active
-	if u.result.Changed {
-		if err := u.previewChanges("stop and disable stewardd"); err != nil {
-			return err
-		}
-	}
-	if u.result.DryRun || !u.result.Changed {
-		return u.Answer(u.result, u.result.printDryRun)
-	}
-	if err := u.Confirm(ctx, "Stop taking backups on this master?"); err != nil {
-		return err
-	}
-	if err := setup.StopDaemon(ctx); err != nil {
-		return err
-	}
-	err := errors.Join(u.machine.Apply(u.result.Files), setup.ReloadUnits(ctx), setup.ClearPending())
-	if err != nil {
-		return fmt.Errorf("stewardd is stopped: %w", err)
-	}
-	return u.Answer(u.result, func(p *term.Page) {
-		p.Line("stewardd is stopped and disabled; %s renamed",
-			term.Counted(len(u.result.Files), "file", "files"))
-		p.Line("Backups, identities and this master's signing key are unchanged.")
+		p.Line("next, whether or not other masters still work: %s", hint.F("{steward recover}"))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -37,7 +38,7 @@ certificates and kubeconfigs of the control plane. New handshakes show what the 
 			"steward tls check 10.0.0.2:2379 10.0.0.2:2380",
 		},
 		Uses: command.Etcd,
-		Configure: func(_ *command.Call, o *config.Options) {
+		Configure: func(_ *session.Session, o *config.Options) {
 			if errors.Is(unix.Access(o.Path, unix.R_OK), fs.ErrPermission) {
 				o.Path = "" // any user can check the certificates that are public
 			}
@@ -46,7 +47,7 @@ certificates and kubeconfigs of the control plane. New handshakes show what the 
 	}
 }
 
-func checkRoles(ctx context.Context, s *command.Session) error {
+func checkRoles(ctx context.Context, s *command.Call) error {
 	if cl, _ := s.Cluster(); cl.Absent() != nil && len(s.Arguments) == 0 {
 		return cl.Absent()
 	}
@@ -57,7 +58,7 @@ func checkRoles(ctx context.Context, s *command.Session) error {
 	r := rolesReport{Time: time.Now().UTC().Truncate(time.Millisecond)}
 	r.Roles = check.Judge(roles, r.Time)
 	if len(s.Arguments) == 0 { // otherwise --cacert and --cert are under test, and lead to no cluster
-		r.completeAdvice(s.Call)
+		r.completeAdvice(s)
 	}
 	wrong, checked := 0, false
 	for _, role := range r.Roles {
@@ -74,13 +75,13 @@ func checkRoles(ctx context.Context, s *command.Session) error {
 	if err := s.Answer(r, r.printRoles); err != nil || wrong == 0 {
 		return err
 	}
-	return command.Wanting(r.groupProblems()[0].Next, "%s",
+	return session.Wanting(r.groupProblems()[0].Next, "%s",
 		term.Counted(wrong, "role has problems", "roles have problems"))
 }
 
 // collectRoles needs neither a cluster that answers nor a usable client certificate.
-func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, err error) {
-	m, o := s.Machine(), check.CollectOptions{Thorough: true, Handshakes: command.SurveyTimeout}
+func collectRoles(ctx context.Context, s *command.Call) (roles []check.Role, err error) {
+	m, o := s.Machine(), check.CollectOptions{Thorough: true, Handshakes: session.SurveyTimeout}
 	if d := s.Flags.Timeout; d > 0 {
 		o.Handshakes = d / 4
 	}
@@ -108,7 +109,7 @@ func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, 
 		o.View, _ = probe.Look(survey, access, probe.Options{})
 	}
 	if len(s.Arguments) > 0 {
-		return check.CollectTargets(ctx, m, o, s.Given(&s.Flags.CACert), s.Arguments)
+		return check.CollectTargets(ctx, m, o, s.IsSet(session.CACert), s.Arguments)
 	}
 	return check.CollectMachine(ctx, m, o), nil
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"strings"
 
+	"etcd-steward/cmd/internal/operation/certificates"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -14,7 +16,7 @@ import (
 const requestsDir = "etcd-requests"
 
 type csrOptions struct {
-	siteOptions
+	certificates.SiteOptions
 	roles, hosts []string
 }
 
@@ -26,14 +28,14 @@ func csrCommand() *command.Spec {
 of etcd and its clients. Subjects, names and key types are kept. The new keys stay on this machine, and no
 file in use changes. Until an answer is installed, the command writes the same request again.`,
 		Examples: []string{"steward tls csr", "steward tls csr --role server --host etcd.example.org"},
-		Flags:    []*command.Flag{roleFlag(&o.roles), hostFlag(&o.hosts), trustSubjectFlag(&o.trustSubject)},
+		Flags:    []*command.Flag{roleFlag(&o.roles), hostFlag(&o.hosts), trustSubjectFlag(&o.TrustSubject)},
 		Uses:     command.WhichEtcd,
 		RunBare:  o.run,
 	}
 }
 
 func (o *csrOptions) run(ctx context.Context, c *command.Call) error {
-	site, err := o.openSite(c)
+	site, err := o.OpenSite(c.Session)
 	if err != nil {
 		return err
 	}
@@ -42,7 +44,7 @@ func (o *csrOptions) run(ctx context.Context, c *command.Call) error {
 	if err != nil {
 		return err
 	}
-	same := c.Repeat(&c.Flags.Etcd, &o.trustSubject)
+	same := append(c.Retype(session.Etcd.Flag), c.Repeat(&o.TrustSubject)...)
 	sign, install := hint.F("{steward tls issue --csr %s}", dir), hint.F("{steward tls install %s %s}", dir, same)
 	if site.Expired() {
 		sign = hint.F("{steward tls recover --sign %s}", dir)

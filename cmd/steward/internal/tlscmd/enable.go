@@ -1,6 +1,7 @@
 package tlscmd
 
 import (
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -23,7 +24,7 @@ same command resumes. The exit code is 3 if a write of the canary has failed.`,
 			command.Int(&o.peerPort, "peer-port", "peer `PORT` of --safe").DefaultText("the next one"),
 			command.Bool(&o.unverified, "insecure-skip-tls-verify", "accept the self-signed certificates of --auto-tls")),
 		Uses:    rolloutGroups,
-		Changes: command.ChangesSystem, Infer: true,
+		Changes: session.ChangesSystem, Infer: true,
 		Run: o.run,
 	}
 }

@@ -19,8 +19,10 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/certificates"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
@@ -30,7 +32,7 @@ import (
 
 type initOptions struct {
 	name, keyType, validity string
-	ca                      caOptions // to adopt
+	ca                      certificates.CAOptions // to adopt
 	copyToStore             bool
 }
 
@@ -38,7 +40,7 @@ func initCommand() *command.Spec {
 	o := new(initOptions)
 	return &command.Spec{
 		Name: "init", Args: "[DIR]", Summary: "create a CA for etcd, or adopt an existing one",
-		Help: `Writes ca.crt and ca.key.age to DIR (default: ./etcd-ca), which must be new or empty.
+		Help: `Writes ca.crt and ca.Key.age to DIR (default: ./etcd-ca), which must be new or empty.
 The key is encrypted to --recipient, or else to the recipients of the backups. Only --no-encryption writes it
 in plaintext. Keep DIR off the masters.`,
 		Details: `Other commands use an existing CA in place, with --ca. Here, --ca copies it to DIR and
@@ -48,12 +50,12 @@ encrypts its key.`,
 			command.String(&o.name, "name", "common `NAME` of the CA (default: etcd-ca and the time)"),
 			keyTypeFlag(&o.keyType),
 			command.String(&o.validity, "validity", "`DURATION` of the CA, as in 5y (default: 10y)"),
-			command.String(&o.ca.path, "ca", "`DIR` or file of an existing CA to adopt"),
-			o.ca.keyFlag(),
+			command.String(&o.ca.Path, "ca", "`DIR` or file of an existing CA to adopt"),
+			caKeyFlag(&o.ca),
 			command.Bool(&o.copyToStore, "copy-to-store", "also put the certificate and the encrypted key in the store"),
 		},
 		Uses:      command.Store | command.Sealing | command.Opening,
-		Changes:   command.ChangesSystem,
+		Changes:   session.ChangesSystem,
 		Configure: keepBackupEncryption,
 		Run:       o.run,
 	}
@@ -61,9 +63,11 @@ encrypts its key.`,
 
 // keepBackupEncryption lets --recipient and --no-encryption apply to the CA's key, whatever is configured for
 // backups.
-func keepBackupEncryption(_ *command.Call, o *config.Options) {
+func keepBackupEncryption(_ *session.Session, o *config.Options) {
 	o.Flags = slices.DeleteFunc(o.Flags, func(f config.Flag) bool { return strings.HasPrefix(f.Field, "encryption.") })
 }
+
+func declinesEncryption(c *command.Call) bool { return c.Value(session.NoEncryption) == "true" }
 
 type initAnswer struct {
 	Subject   string    `json:"subject"`
@@ -75,7 +79,7 @@ type initAnswer struct {
 	Stored    string    `json:"stored,omitempty"`
 }
 
-func (o *initOptions) run(ctx context.Context, s *command.Session) error {
+func (o *initOptions) run(ctx context.Context, s *command.Call) error {
 	dir := cmp.Or(s.Arg(0), pki.DefaultCADir)
 	if err := checkNewCADir(dir); err != nil {
 		return o.answerIfCreated(s, dir, err)
@@ -133,11 +137,13 @@ func checkNewCADir(dir string) error {
 }
 
 // caRecipients returns none only for the flag --no-encryption: the configuration speaks for backups alone.
-func (o *initOptions) caRecipients(s *command.Session) ([]age.Recipient, error) {
-	keys := strings.Fields(strings.ReplaceAll(s.GivenOrEnv(&s.Flags.Recipients), ",", " "))
+func (o *initOptions) caRecipients(s *command.Call) ([]age.Recipient, error) {
+	keys := strings.Fields(strings.ReplaceAll(s.Value(session.Recipients), ",", " "))
 	switch e := s.Config.Encryption; {
-	case s.Flags.NoEncryption:
-		return nil, rejectFlags(s.Call, "with --no-encryption", &o.copyToStore, &s.Flags.Recipients)
+	case declinesEncryption(s) && s.IsSet(session.Recipients):
+		return nil, s.Usage("--recipient cannot be used with --no-encryption")
+	case declinesEncryption(s):
+		return nil, rejectFlags(s, "with --no-encryption", &o.copyToStore)
 	case len(keys) > 0:
 		all, err := envelope.ParseRecipients(keys)
 		if err != nil {
@@ -151,15 +157,15 @@ func (o *initOptions) caRecipients(s *command.Session) ([]age.Recipient, error) 
 	return s.Config.Recipients()
 }
 
-func (o *initOptions) newOrAdoptedCA(ctx context.Context, s *command.Session) (*pki.Authority, error) {
-	if s.Given(&o.ca.path) {
-		if err := rejectFlags(s.Call, "with --ca", &o.name, &o.keyType, &o.validity); err != nil {
+func (o *initOptions) newOrAdoptedCA(ctx context.Context, s *command.Call) (*pki.Authority, error) {
+	if s.Given(&o.ca.Path) {
+		if err := rejectFlags(s, "with --ca", &o.name, &o.keyType, &o.validity); err != nil {
 			return nil, err
 		}
-		return o.ca.load(ctx, s, true)
+		return o.ca.Load(ctx, s.Session, true)
 	}
-	validity, err := parseValidity(s.Call, o.validity)
-	if err = cmp.Or(err, rejectFlags(s.Call, "without --ca", &o.ca.key)); err != nil {
+	validity, err := parseValidity(s, o.validity)
+	if err = cmp.Or(err, rejectFlags(s, "without --ca", &o.ca.Key)); err != nil {
 		return nil, err
 	}
 	// The time tells the old CA from the new one during a rotation.
@@ -169,7 +175,7 @@ func (o *initOptions) newOrAdoptedCA(ctx context.Context, s *command.Session) (*
 }
 
 // storeCA copies a CA's files to a new directory of the repository, and returns its URL.
-func storeCA(ctx context.Context, s *command.Session, files []pki.File) (string, error) {
+func storeCA(ctx context.Context, s *command.Call, files []pki.File) (string, error) {
 	cl, err := s.Cluster()
 	if err != nil {
 		return "", err
@@ -197,23 +203,23 @@ func storeCA(ctx context.Context, s *command.Session, files []pki.File) (string,
 }
 
 // answerIfCreated turns the refusal of a directory into success if it has the CA that the flags describe.
-func (o *initOptions) answerIfCreated(s *command.Session, dir string, refusal error) error {
+func (o *initOptions) answerIfCreated(s *command.Call, dir string, refusal error) error {
 	at, err := pki.LocateCA(dir)
-	if err != nil || at.Key == "" || strings.HasSuffix(at.Key, ".age") == s.Flags.NoEncryption || o.copyToStore {
+	if err != nil || at.Key == "" || strings.HasSuffix(at.Key, ".age") == declinesEncryption(s) || o.copyToStore {
 		return refusal
 	}
 	ca, err := pki.LoadCA(dir, pki.KeyOptions{NoKey: true})
-	if err != nil || time.Now().After(ca.Cert.NotAfter) || !o.describes(s.Call, ca) {
+	if err != nil || time.Now().After(ca.Cert.NotAfter) || !o.describes(s, ca) {
 		return refusal
 	}
 	s.Note("its key stays as it is, with its earlier recipients; %s", fail.AdviceOf(refusal))
-	return plancmd.AnswerReached(s, dir+" has a CA already")
+	return plans.AnswerReached(s.Session, dir+" has a CA already")
 }
 
 func (o *initOptions) describes(c *command.Call, ca *pki.Authority) bool {
 	cert := ca.Cert
-	if c.Given(&o.ca.path) {
-		adopted, err := pki.LoadCA(o.ca.path, pki.KeyOptions{NoKey: true})
+	if c.Given(&o.ca.Path) {
+		adopted, err := pki.LoadCA(o.ca.Path, pki.KeyOptions{NoKey: true})
 		return err == nil && adopted.Cert.Equal(cert)
 	}
 	const backdated = 24 * time.Hour // at most

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/x509"
 
+	"etcd-steward/cmd/internal/operation/certificates"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
@@ -11,7 +13,7 @@ import (
 )
 
 type installOptions struct {
-	siteOptions
+	certificates.SiteOptions
 	ca    string
 	roles []string
 }
@@ -31,33 +33,33 @@ installed. A new handshake then verifies that etcd serves them. etcd and API ser
 		},
 		Flags: []*command.Flag{
 			command.String(&o.ca, "ca", "`DIR` or file of the CA, for a machine that has no trust bundle yet"),
-			roleFlag(&o.roles), newNamesFlag(&o.allowNewNames), trustSubjectFlag(&o.trustSubject),
+			roleFlag(&o.roles), newNamesFlag(&o.AllowNewNames), trustSubjectFlag(&o.TrustSubject),
 		},
 		Uses:    command.WhichEtcd | command.Asking | command.DryRun,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		RunBare: o.run,
 	}
 }
 
 type installAnswer struct {
-	replacedFiles
+	certificates.ReplacedFiles
 	Verified []string `json:"verified,omitempty"`
 }
 
 func (o *installOptions) run(ctx context.Context, c *command.Call) error {
-	site, err := o.openSite(c)
+	site, err := o.OpenSite(c.Session)
 	if err != nil {
 		return err
 	}
 	if err := o.prepareAnswers(ctx, c, site); err != nil {
 		return err
 	}
-	a := installAnswer{replacedFiles: replacedFiles{site.Changes(), c.Flags.DryRun}}
+	a := installAnswer{ReplacedFiles: certificates.ReplacedFiles{site.Changes(), c.Flags.DryRun}}
 	if a.DryRun {
-		return c.Answer(a, a.printChanges)
+		return c.Answer(a, a.PrintChanges)
 	}
 	if len(a.Changes) > 0 {
-		if err := a.confirmChanges(ctx, c, "Install these files?"); err != nil {
+		if err := a.ConfirmChanges(ctx, c.Session, "Install these files?"); err != nil {
 			return err
 		}
 	}
@@ -68,7 +70,7 @@ func (o *installOptions) run(ctx context.Context, c *command.Call) error {
 		return err
 	}
 	return c.Answer(a, func(p *term.Page) {
-		a.printChanges(p)
+		a.PrintChanges(p)
 		for _, url := range a.Verified {
 			p.Line("verified by a new handshake: %s", url)
 		}

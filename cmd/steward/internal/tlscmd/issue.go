@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/certificates"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -45,7 +47,7 @@ installer. The common name is that of the client or member by default.
    steward tls issue --client prometheus --out certs
    steward tls issue --csr requests`,
 		Examples: []string{"steward tls issue", "steward tls issue --member m4 --host 10.0.0.4 --out certs"},
-		Flags: append(o.ca.flags(),
+		Flags: append(caFlags(&o.ca),
 			command.String(&o.member, "member", "`NAME` of a present or future member"),
 			command.Bool(&o.all, "all", "issue for every member of the live list"),
 			command.List(&o.clients, "client", "`NAME` of a client; may be repeated"),
@@ -55,9 +57,9 @@ installer. The common name is that of the client or member by default.
 			command.String(&o.node, "node", "`NAME` of the member's machine in kubespray's file names"),
 			hostFlag(&o.hosts), roleFlag(&o.roles),
 			command.String(&o.commonName, "common-name", "common `NAME` of a client or a future member").MayBeEmpty(),
-			keyTypeFlag(&o.keyType), validityFlag(&o.validity), trustSubjectFlag(&o.trustSubject)),
+			keyTypeFlag(&o.keyType), validityFlag(&o.validity), trustSubjectFlag(&o.TrustSubject)),
 		Uses:    command.Etcd | command.Opening | command.Asking | command.DryRun,
-		Changes: command.ChangesSystem,
+		Changes: session.ChangesSystem,
 		Run:     o.run,
 	}
 }
@@ -76,13 +78,13 @@ func (o *issueOptions) checkFlags(c *command.Call) (local bool, err error) {
 	switch {
 	case c.Given(&o.requests):
 		return false, rejectFlags(c, "with --csr", &o.clients, &o.all, &o.member, &o.out, &o.layout, &o.node,
-			&o.hosts, &o.roles, &o.commonName, &o.keyType, &o.trustSubject)
+			&o.hosts, &o.roles, &o.commonName, &o.keyType, &o.TrustSubject)
 	case c.Given(&o.clients):
-		return false, intoOut("--client", &o.all, &o.member, &o.layout, &o.node, &o.roles, &o.trustSubject)
+		return false, intoOut("--client", &o.all, &o.member, &o.layout, &o.node, &o.roles, &o.TrustSubject)
 	case c.Given(&o.all):
-		return false, intoOut("--all", &o.member, &o.node, &o.commonName, &o.trustSubject)
+		return false, intoOut("--all", &o.member, &o.node, &o.commonName, &o.TrustSubject)
 	case c.Given(&o.member):
-		return false, intoOut("--member", &o.trustSubject)
+		return false, intoOut("--member", &o.TrustSubject)
 	}
 	return true, rejectFlags(c, "without --member, --all or --client",
 		&o.out, &o.layout, &o.commonName, &o.keyType)
@@ -93,8 +95,8 @@ type issueAnswer struct {
 	DryRun       bool                `json:"dry_run"`
 }
 
-func (o *issueOptions) run(ctx context.Context, s *command.Session) error {
-	local, err := o.checkFlags(s.Call)
+func (o *issueOptions) run(ctx context.Context, s *command.Call) error {
+	local, err := o.checkFlags(s)
 	if err != nil {
 		return err
 	}
@@ -163,11 +165,11 @@ func (o *issueOptions) issueIntoFiles(ctx context.Context, b *renew.Batch, view 
 }
 
 // issueForMachine returns a function that asks, and then installs this machine's certificates.
-func issueForMachine(ctx context.Context, s *command.Session, b *renew.Batch,
+func issueForMachine(ctx context.Context, s *command.Call, b *renew.Batch,
 ) (install func() error, err error) {
 	var e *host.Workload
 	m := s.Machine()
-	if len(m.Etcds)+len(m.Missed) > 0 || s.Given(&s.Flags.Etcd) {
+	if len(m.Etcds)+len(m.Missed) > 0 || s.IsSet(session.Etcd) {
 		if e, err = m.Etcd(s.EtcdName()); err != nil {
 			return nil, err
 		}
@@ -186,17 +188,17 @@ func issueForMachine(ctx context.Context, s *command.Session, b *renew.Batch,
 
 // batchOptions say how certificates are signed.
 type batchOptions struct {
-	ca                            caOptions
+	ca                            certificates.CAOptions
 	validity, keyType, commonName string
 	hosts, roles                  []string
-	trustSubject                  bool
+	TrustSubject                  bool
 }
 
-func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *renew.Batch, err error) {
+func (o *batchOptions) newBatch(ctx context.Context, s *command.Call) (b *renew.Batch, err error) {
 	warned := map[string]bool{}
 	b = &renew.Batch{
 		Daemon:  config.DaemonClusters,
-		KeyType: pki.KeyType(o.keyType), Hosts: o.hosts, TrustSubject: o.trustSubject,
+		KeyType: pki.KeyType(o.keyType), Hosts: o.hosts, TrustSubject: o.TrustSubject,
 		Warn: func(format string, a ...any) {
 			if text := fmt.Sprintf(format, a...); !warned[text] {
 				warned[text] = true
@@ -216,8 +218,8 @@ func (o *batchOptions) newBatch(ctx context.Context, s *command.Session) (b *ren
 			return nil, s.Usage("--role %s: want one of %s", role, roles)
 		}
 	}
-	if b.Validity, err = parseValidity(s.Call, o.validity); err == nil {
-		b.CA, err = o.ca.load(ctx, s, true)
+	if b.Validity, err = parseValidity(s, o.validity); err == nil {
+		b.CA, err = o.ca.Load(ctx, s.Session, true)
 	}
 	b.Now = time.Now()
 	return b, err
@@ -244,7 +246,7 @@ func printIssued(p *term.Page, all []renew.Certificate) {
 }
 
 // surveyForIssue compares the clocks. No member has to answer: the CA may be offline, or the cluster down.
-func surveyForIssue(ctx context.Context, s *command.Session, b *renew.Batch) (*probe.View, error) {
+func surveyForIssue(ctx context.Context, s *command.Call, b *renew.Batch) (*probe.View, error) {
 	cl, err := s.Cluster()
 	if err != nil {
 		return nil, err

@@ -8,9 +8,10 @@ import (
 	"etcd-steward/backup/planstore"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon/status"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/renew"
 )
@@ -23,14 +24,14 @@ unless a cluster in the configuration has renew: {enabled: true}. A certificate 
 lifetime is left.`,
 		Examples: []string{"steward tls renew"},
 		Uses:     command.Store | command.Etcd | command.Opening,
-		Changes:  command.ChangesSystem,
+		Changes:  session.ChangesSystem,
 		Run:      runRenew,
 	}
 }
 
-func runRenew(ctx context.Context, s *command.Session) (failed error) {
+func runRenew(ctx context.Context, s *command.Call) (failed error) {
 	clusters := s.Config.Clusters
-	if s.ClusterName() != "" || s.Given(&s.Flags.Etcd) {
+	if s.ClusterName() != "" || s.IsSet(session.Etcd) {
 		cl, err := s.Cluster()
 		if err != nil {
 			return err
@@ -45,7 +46,7 @@ func runRenew(ctx context.Context, s *command.Session) (failed error) {
 		if !cl.Renew.Enabled {
 			continue
 		}
-		s.Target = command.Target{Cluster: cl.Name}
+		s.Target = session.Target{Cluster: cl.Name}
 		renewed, err := renewCluster(ctx, s, &cl)
 		out.Enabled, out.Certificates = true, append(out.Certificates, renewed...)
 		failed = errors.Join(failed, err, status.MachineRenewals.Record(cl.Name, err, time.Now()))
@@ -68,12 +69,12 @@ func runRenew(ctx context.Context, s *command.Session) (failed error) {
 	})
 }
 
-func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) ([]renew.Certificate, error) {
+func renewCluster(ctx context.Context, s *command.Call, cl *config.Cluster) ([]renew.Certificate, error) {
 	site := setup.Renewal{
 		Machine: s.Machine(), Etcd: s.EtcdName(), StateDir: s.StateDir(),
 		Now: time.Now(), Identities: s.Identities, Say: s.Note,
 		Plans: func(ctx context.Context) (*planstore.Store, error) {
-			all, err := plancmd.Open(ctx, s)
+			all, err := plans.Open(ctx, s.Session)
 			if err != nil {
 				return nil, err
 			}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/certs"
@@ -32,7 +34,7 @@ const defaultObserve = 30 * time.Second
 type rolloutOptions struct {
 	name  string // of the plan's kind
 	kind  rolloutKind
-	join  plancmd.JoinOptions
+	join  plans.JoinOptions
 	force string
 
 	// These are fixed in the plan.
@@ -44,12 +46,12 @@ type rolloutOptions struct {
 }
 
 func (o *rolloutOptions) flags(own ...*command.Flag) []*command.Flag {
-	return slices.Concat(o.kind.ca.flags(), own, []*command.Flag{
+	return slices.Concat(caFlags(&o.kind.ca), own, []*command.Flag{
 		validityFlag(&o.validity),
 		command.String(&o.kind.csrDir, "csr-dir", "`DIR` for an external CA's requests and answers"),
 		command.List(&o.hosts, "host", "add this address or DNS `NAME` for every member"),
 		command.List(&o.apiServers, "api-server", "include `HOST`, an API server without a member"),
-		plancmd.ForceFlag(&o.force), o.join.CodeFlag(),
+		plancmd.ForceFlag(&o.force), plancmd.CodeFlag(&o.join),
 	})
 }
 
@@ -84,7 +86,7 @@ func (o *rolloutOptions) planOptions(c *command.Call, members []rollout.Member,
 		return opts, c.Usage("--api-server cannot be combined with --only peer")
 	case opts.Observe < 0:
 		return opts, c.Usage("--observe must not be negative")
-	case c.Given(&o.kind.csrDir) && (c.Given(&o.validity) || c.Given(&o.kind.ca.key)):
+	case c.Given(&o.kind.csrDir) && (c.Given(&o.validity) || c.Given(&o.kind.ca.Key)):
 		return opts, c.Usage("--csr-dir cannot be combined with --validity or --ca-key")
 	case c.Given(&o.peerPort) && !o.safe:
 		return opts, c.Usage("--peer-port needs --safe")
@@ -121,8 +123,8 @@ func lowestPeerPort(members []rollout.Member) int {
 }
 
 // checkSame refuses flags that differ from those with which an open plan was made.
-func (o *rolloutOptions) checkSame(j *plancmd.Joined, b *rollout.Basis) error {
-	opts, err := o.planOptions(j.Call, b.Members)
+func (o *rolloutOptions) checkSame(c *command.Call, j *plans.Joined, b *rollout.Basis) error {
+	opts, err := o.planOptions(c, b.Members)
 	if err != nil {
 		return err
 	}
@@ -140,9 +142,9 @@ func (o *rolloutOptions) checkSame(j *plancmd.Joined, b *rollout.Basis) error {
 		{&o.unverified, opts.Unverified == b.Unverified},
 		{&o.retire, opts.Retire == b.Retire},
 	} {
-		if j.Given(f.flag) && !f.same {
+		if c.Given(f.flag) && !f.same {
 			return fail.New(fail.Usage,
-				fmt.Errorf("%s differs from plan %s, which is fixed", j.FlagName(f.flag), j.Plan.ID),
+				fmt.Errorf("%s differs from plan %s, which is fixed", c.FlagName(f.flag), j.Plan.ID),
 				hint.F("omit the flag, or start over after: {steward plan rollback %s}", j.Plan.ID))
 		}
 	}
@@ -150,8 +152,8 @@ func (o *rolloutOptions) checkSame(j *plancmd.Joined, b *rollout.Basis) error {
 }
 
 // run joins the open plan of the command's kind, or makes one.
-func (o *rolloutOptions) run(ctx context.Context, s *command.Session) error {
-	all, err := plancmd.Open(ctx, s)
+func (o *rolloutOptions) run(ctx context.Context, s *command.Call) error {
+	all, err := plans.Open(ctx, s.Session)
 	if err != nil {
 		return err
 	}
@@ -162,26 +164,26 @@ func (o *rolloutOptions) run(ctx context.Context, s *command.Session) error {
 		}
 	}
 	if id == "" {
-		return o.beginRollout(ctx, all)
+		return o.beginRollout(ctx, s, all)
 	}
-	if err := plancmd.CheckID(id, o.name); err != nil {
+	if err := plans.CheckID(id, o.name); err != nil {
 		return err
 	}
-	return o.joinRollout(ctx, all, id)
+	return o.joinRollout(ctx, s, all, id)
 }
 
-func (o *rolloutOptions) joinRollout(ctx context.Context, all *plancmd.Plans, id string) error {
+func (o *rolloutOptions) joinRollout(ctx context.Context, s *command.Call, all *plans.Plans, id string) error {
 	if all.Flags.DryRun {
 		p, err := all.Store.Load(ctx, id)
 		if err != nil {
 			return err
 		}
 		return all.Answer(p, func(page *term.Page) {
-			plancmd.PrintPlan(page, p, &o.kind)
-			page.Line(command.NotAuthenticated)
+			plans.PrintPlan(page, p, &o.kind)
+			page.Line(session.NotAuthenticated)
 		})
 	}
-	j, err := plancmd.Join(ctx, all.Session, id, o.join, &o.kind)
+	j, err := plans.Join(ctx, all.Session, id, o.join, &o.kind)
 	if err != nil {
 		return err
 	}
@@ -189,7 +191,7 @@ func (o *rolloutOptions) joinRollout(ctx context.Context, all *plancmd.Plans, id
 	if err != nil {
 		return err
 	}
-	if err := o.checkSame(j, b); err != nil {
+	if err := o.checkSame(s, j, b); err != nil {
 		return err
 	}
 	party, err := o.kind.Party(j)
@@ -205,11 +207,11 @@ func (o *rolloutOptions) joinRollout(ctx context.Context, all *plancmd.Plans, id
 }
 
 // beginRollout makes a plan, asks, opens it, and executes this machine's part.
-func (o *rolloutOptions) beginRollout(ctx context.Context, all *plancmd.Plans) error {
-	p, party, err := o.draftRollout(ctx, all.Session)
+func (o *rolloutOptions) beginRollout(ctx context.Context, s *command.Call, all *plans.Plans) error {
+	p, party, err := o.draftRollout(ctx, s)
 	// This machine's files alone would also pass a rotation that was abandoned halfway.
 	if errors.Is(err, certs.ErrRotated) && all.LastDone(ctx, o.name) != nil {
-		return plancmd.AnswerReached(all.Session, "the certificates are from that CA already")
+		return plans.AnswerReached(all.Session, "the certificates are from that CA already")
 	}
 	if err != nil {
 		return err
@@ -229,17 +231,17 @@ func (o *rolloutOptions) beginRollout(ctx context.Context, all *plancmd.Plans) e
 }
 
 // draftRollout returns a plan that this machine can execute as party; nil if there is nothing to do.
-func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Session,
+func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Call,
 ) (p *plan.Plan, party string, err error) {
-	site, err := o.kind.newSite(s)
+	site, err := o.kind.newSite(s.Session)
 	if err != nil {
 		return nil, "", err
 	}
-	if _, err := o.planOptions(s.Call, nil); err != nil { // before any request
+	if _, err := o.planOptions(s, nil); err != nil { // before any request
 		return nil, "", err
 	}
 	v, err := site.Survey(ctx, o.unverified,
-		probe.Options{Hash: true, HashTimeout: plancmd.HashTimeout, Metrics: true})
+		probe.Options{Hash: true, HashTimeout: plans.HashTimeout, Metrics: true})
 	if err != nil {
 		return nil, "", err
 	}
@@ -251,14 +253,14 @@ func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Session,
 	if o.name != rollout.Enable && !slices.ContainsFunc(members, rollout.Member.HasTLS) {
 		return nil, "", fail.Refused(errors.New("the cluster does not use TLS"), hint.F("{steward tls enable}"))
 	}
-	opts, err := o.planOptions(s.Call, members)
+	opts, err := o.planOptions(s, members)
 	if err != nil {
 		return nil, "", err
 	}
 	if err := checkClocks(v); err != nil {
 		return nil, "", err
 	}
-	ca, err := o.kind.ca.load(ctx, s, !s.Given(&o.kind.csrDir) && !s.Flags.DryRun)
+	ca, err := o.kind.ca.Load(ctx, s.Session, !s.Given(&o.kind.csrDir) && !s.Flags.DryRun)
 	if err != nil {
 		return nil, "", err
 	}
@@ -266,14 +268,14 @@ func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Session,
 	if opts.Signer == membership.Operator {
 		s.Note("no member was detected here, so this machine only signs (%s)", hint.F("{steward config show}"))
 	}
-	origin := membership.Origin{View: v, Host: command.Hostname(), Force: o.force}
+	origin := membership.Origin{View: v, Host: session.Hostname(), Force: o.force}
 	if p, err = rollout.New(origin, o.name, ca, opts); err != nil {
 		return nil, "", err
 	}
 	return p, opts.Signer, site.Check(p, opts.Signer)
 }
 
-func inviteToRollout(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, own string) error {
+func inviteToRollout(all *plans.Plans, r *plan.Runner, p *plan.Plan, own string) error {
 	others := slices.DeleteFunc(p.Parties(), func(party string) bool { return party == own })
 	if len(others) == 0 {
 		return nil

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/operation/certificates"
+	"etcd-steward/cmd/internal/operation/plans"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/control"
@@ -22,12 +24,12 @@ import (
 )
 
 // Kind returns the kind of the plans that enable TLS, or rotate certificates or a CA.
-func Kind() plancmd.Kind { return new(rolloutKind) }
+func Kind() plans.Kind { return new(rolloutKind) }
 
 // rolloutKind has the choices that each machine makes for itself. All others are fixed in the plan.
 type rolloutKind struct {
-	plancmd.Base
-	ca                 caOptions
+	plans.Base
+	ca                 certificates.CAOptions
 	csrDir             string
 	confirmed, ignored []string
 }
@@ -43,28 +45,28 @@ func (k *rolloutKind) Flags() ([]*command.Flag, string) {
 	}, "TLS plans"
 }
 
-func (*rolloutKind) Party(j *plancmd.Joined) (string, error) {
+func (*rolloutKind) Party(j *plans.Joined) (string, error) {
 	p := j.Plan
 	b, err := rollout.BasisOf(p)
 	if err != nil {
 		return "", err
 	}
 	party := rollout.PartyOf(j.Machine(), b.ClusterID, b.Members, b.APIServers)
-	if len(p.Of(party)) == 0 || party == membership.Operator && p.MadeBy != command.Hostname() {
+	if len(p.Of(party)) == 0 || party == membership.Operator && p.MadeBy != session.Hostname() {
 		return "", fail.Refused(fmt.Errorf("this machine has no part in plan %s", p.ID),
 			"run this as root on the machines of "+strings.Join(p.Parties(), ", "))
 	}
 	return party, nil
 }
 
-func (k *rolloutKind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
+func (k *rolloutKind) Run(ctx context.Context, j *plans.Joined, party string) error {
 	if err := j.ConfirmSteps(ctx, party); err != nil {
 		return err
 	}
 	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)
 }
 
-func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost,
+func (k *rolloutKind) Rollback(ctx context.Context, j *plans.Joined, party string, lost plans.Lost,
 ) error {
 	part, err := k.joinPart(ctx, j.Session, j.Runner, j.Plan, party)
 	if err != nil {
@@ -75,7 +77,7 @@ func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party str
 }
 
 // newSite returns this machine for a TLS plan, without a signer.
-func (k *rolloutKind) newSite(s *command.Session) (*rollout.Site, error) {
+func (k *rolloutKind) newSite(s *session.Session) (*rollout.Site, error) {
 	site := &rollout.Site{Control: control.New(s.Machine()), Daemon: config.DaemonClusters, Say: s.Note}
 	for _, text := range k.ignored {
 		addr, err := netip.ParseAddr(text)
@@ -93,7 +95,7 @@ func (k *rolloutKind) newSite(s *command.Session) (*rollout.Site, error) {
 		if given := slices.Contains(k.confirmed, string(st)); given || !s.Interactive() {
 			return given, nil
 		}
-		return command.Typed(ctx, s.Call, func() (bool, error) {
+		return session.Typed(ctx, s, func() (bool, error) {
 			return term.Confirm(s.Stdin, s.Stderr, st.Question())
 		})
 	}
@@ -103,10 +105,10 @@ func (k *rolloutKind) newSite(s *command.Session) (*rollout.Site, error) {
 }
 
 // joinPart gives a runner the actions of a TLS plan. The caller closes the part.
-func (k *rolloutKind) joinPart(ctx context.Context, s *command.Session, r *plan.Runner, p *plan.Plan,
+func (k *rolloutKind) joinPart(ctx context.Context, s *session.Session, r *plan.Runner, p *plan.Plan,
 	party string,
 ) (*rollout.Part, error) {
-	if err := plancmd.InferEtcd(s, p); err != nil {
+	if err := plans.InferEtcd(s, p); err != nil {
 		return nil, err
 	}
 	site, err := k.newSite(s)
@@ -118,7 +120,7 @@ func (k *rolloutKind) joinPart(ctx context.Context, s *command.Session, r *plan.
 		if k.csrDir != "" {
 			return rollout.SignElsewhere(k.csrDir, s.Note)(ctx, b, requests)
 		}
-		ca, err := k.ca.load(ctx, s, true)
+		ca, err := k.ca.Load(ctx, s, true)
 		if err != nil {
 			return nil, err
 		}
@@ -135,7 +137,7 @@ type rolloutResult struct {
 }
 
 // runPart executes a party of a TLS plan, and reports the canary's count of all machines.
-func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, p *plan.Plan,
+func (k *rolloutKind) runPart(ctx context.Context, all *plans.Plans, r *plan.Runner, p *plan.Plan,
 	party string,
 ) error {
 	part, err := k.joinPart(ctx, all.Session, r, p, party)
@@ -173,7 +175,7 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.R
 	}); err != nil || count.Failed == 0 {
 		return err
 	}
-	return fail.New(fail.Wanting, command.Answered(fmt.Errorf("the plan is done, but %s of the canary failed",
+	return fail.New(fail.Wanting, session.Answered(fmt.Errorf("the plan is done, but %s of the canary failed",
 		term.Counted(count.Failed, "write", "writes"))), hint.F("{steward health}"))
 }
 

@@ -1,6 +1,7 @@
 package tlscmd
 
 import (
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -31,7 +32,7 @@ failed.`,
 		},
 		Flags:   o.flags(sideFlag(&o.only)),
 		Uses:    rolloutGroups,
-		Changes: command.ChangesSystem, Infer: true,
+		Changes: session.ChangesSystem, Infer: true,
 		Run: o.run,
 	}
 }
@@ -54,7 +55,7 @@ resumes. The exit code is 3 if a write of the canary has failed.`,
 		Flags: o.restartFlags(sideFlag(&o.only),
 			command.String(&o.retire, "retire", "also distrust the CA in `FILE`, which issued no present certificate")),
 		Uses:    rolloutGroups,
-		Changes: command.ChangesSystem, Infer: true,
+		Changes: session.ChangesSystem, Infer: true,
 		Run: o.run,
 	}
 }

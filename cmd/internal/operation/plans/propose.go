@@ -1,0 +1,118 @@
+package plans
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/planstore"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+)
+
+// HashTimeout bounds the comparison of the members' data before a plan is made.
+const HashTimeout = 30 * time.Second
+
+// Propose shows a new plan, asks, opens it, and calls proceed with its runner. With --dry-run, the plan is
+// the answer instead.
+func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.Actions,
+	proceed func(*plan.Runner) error,
+) error {
+	if len(p.Parties()) > 1 && !a.OneMachine {
+		if err := a.Store.CheckLock(ctx); err != nil {
+			return err
+		}
+	}
+	show := func(page *term.Page) { printSteps(page, p, k, a.Brief) }
+	if a.Flags.DryRun {
+		a.noteSharing(p)
+		return a.Answer(p, show)
+	}
+	if a.Person.HasAgreed { // the steps are named as they are taken
+		show = func(page *term.Page) {
+			k.Describe(page, p)
+			page.Warn(p.Warnings...)
+		}
+	}
+	if err := a.Preview(show); err != nil {
+		return err
+	}
+	a.noteSharing(p)
+	if a.Supersedes != "" {
+		a.Note("this closes the unfinished plan %s, which has changed nothing", a.Supersedes)
+	}
+	if err := a.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+		return err
+	}
+	r, err := a.Store.Runner(ctx, p, actions)
+	if err != nil {
+		return err
+	}
+	r.Hook = a.PlanHook
+	if a.Supersedes != "" {
+		if err := r.Close(ctx, a.Supersedes, "superseded by plan "+p.ID); err != nil {
+			return err
+		}
+	}
+	if err := planstore.Publish(ctx, r, p); err != nil {
+		return err
+	}
+	return proceed(r)
+}
+
+// Invite prints lines that end with a command for other machines, and the code that these ask for.
+func (a *Plans) Invite(r *plan.Runner, p *plan.Plan, lines ...hint.Text) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	code, err := r.Code(p.ID)
+	if err != nil {
+		return err
+	}
+	more := a.StoreFlags()
+	for _, line := range lines {
+		a.Note("%s", line.Map(func(c hint.Command) hint.Command {
+			return hint.Command{Words: slices.Concat(c.Words, more), Elsewhere: true}
+		}))
+	}
+	a.Note("it asks for this code: %s", code.Reveal())
+	return nil
+}
+
+// StoreFlags returns the flags with which a machine without a configuration finds the same repository.
+func (a *Plans) StoreFlags() []string {
+	flags := a.Config.Stores().Flags()
+	if name := a.ClusterName(); name != "" {
+		flags = append(flags, "--cluster", name)
+	}
+	return flags
+}
+
+type reachedAnswer struct {
+	Reached bool   `json:"reached"`
+	Reason  string `json:"reason"`
+}
+
+// AnswerReached ends a command with success because what it asks for is so already. A script can repeat it.
+func AnswerReached(s *session.Session, reason string) error {
+	return s.Answer(reachedAnswer{Reached: true, Reason: reason},
+		func(page *term.Page) { page.Line("nothing to do: %s", reason) })
+}
+
+// LastDone returns the newest plan of a kind if it is done, and this machine took part; otherwise nil.
+func (a *Plans) LastDone(ctx context.Context, kind string) *plan.Plan {
+	all, _ := a.Store.List(ctx) // without them, the caller's refusal stands
+	for _, p := range all {
+		if !isOfKind(p.ID, kind) {
+			continue
+		}
+		if st, err := a.Store.Status(ctx, p.ID); err == nil && st.Authenticated && st.Phase == plan.Done {
+			return p.Plan
+		}
+		break
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+// Package remote lets `steward recover` use other machines through the system's ssh. It starts steward
+// there as an agent, which does what package local does on this one.
+//
+// The two exchange lines of JSON on the agent's standard input and output. The command that ssh runs is a
+// constant, so no secret is ever an argument, and nothing that a host says reaches a shell. The agent keeps
+// nothing, and ends when its input does, as a command would after Ctrl-C.
+package remote
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/operation/restores"
+	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/recovery/local"
+	"etcd-steward/cmd/internal/session"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/datadir"
+)
+
+const (
+	// AgentName is the hidden command that ssh starts.
+	AgentName = "recover-agent"
+	// The agent's first line is greetingPrefix and protocol. A login script may print others before it.
+	greetingPrefix = "steward recover agent "
+	// protocol grows with any change of facts or steps, so that all masters of a run apply the same rules.
+	protocol = 3
+	// maxMessage bounds a line. The largest have a recovery card, or the findings of a cluster.
+	maxMessage = 4 << 20
+)
+
+// A request goes to the agent. The first has Begin, and each later one a single other field.
+type request struct {
+	Begin *beginning `json:"begin,omitempty"`
+	// Answer is a line that the person has typed.
+	Answer *string `json:"answer,omitempty"`
+	Work   *work   `json:"work,omitempty"`
+}
+
+type beginning struct {
+	// Flags are the shared ones of the person's command.
+	Flags session.Shared `json:"flags"`
+	// Attended says that questions will be answered.
+	Attended bool `json:"attended,omitempty"`
+}
+
+// work is a step; without one, a look.
+type work struct {
+	Step     *local.Step   `json:"step,omitempty"`
+	Secrets  local.Secrets `json:"secrets"`
+	Identity string        `json:"identity,omitempty"`
+}
+
+// A reply comes from the agent. One with Result ends the work.
+type reply struct {
+	// Line is output. With Asks, it is a question that waits for an answer.
+	Line   *string            `json:"line,omitempty"`
+	Asks   bool               `json:"asks,omitempty"`
+	Opened *restores.OpenPlan `json:"opened,omitempty"`
+	Result *result            `json:"result,omitempty"`
+}
+
+type result struct {
+	Facts   recovery.Master `json:"facts,omitzero"`
+	Outcome local.Outcome   `json:"outcome,omitzero"`
+	// Code is that with which the command would exit. Error and Hint are what it would print.
+	Code  fail.Code `json:"code,omitempty"`
+	Error string    `json:"error,omitempty"`
+	Hint  string    `json:"hint,omitempty"`
+	// NeedsLogin reports that the error is [datadir.ErrLogin].
+	NeedsLogin bool `json:"needs_login,omitempty"`
+	// Near are the imported files near a refused restore point. The caller names them in its own command.
+	Near []object.NearFile `json:"near,omitempty"`
+	// Choice has the answers to a refused restore point, likewise.
+	Choice *session.ChoiceError `json:"choice,omitempty"`
+}
+
+// A sender writes messages of one direction, from any goroutine.
+type sender[T request | reply] struct {
+	mu sync.Mutex
+	to io.Writer
+}
+
+func (s *sender[T]) send(message T) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return json.NewEncoder(s.to).Encode(message)
+}
+
+func newScanner(r io.Reader) *bufio.Scanner {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, maxMessage)
+	return lines
+}
+
+// receive returns io.EOF at the end of the stream.
+func receive[T request | reply](lines *bufio.Scanner) (message T, err error) {
+	if lines.Scan() {
+		err = json.Unmarshal(lines.Bytes(), &message)
+		return message, err
+	}
+	if lines.Err() != nil {
+		return message, lines.Err()
+	}
+	return message, io.EOF
+}
+
+// identityText returns identities as their file has them.
+func identityText(ids []age.Identity) (string, error) {
+	var lines []string
+	for _, id := range ids {
+		switch id := id.(type) {
+		case *age.X25519Identity:
+			lines = append(lines, id.String())
+		case *age.HybridIdentity:
+			lines = append(lines, id.String())
+		default:
+			return "", fail.New(fail.Usage, errors.New("the identity of a plugin cannot be passed to another host"),
+				"type the command on a master that has the plugin, and name that master first in --ssh")
+		}
+	}
+	return strings.Join(lines, "\n"), nil
+}
+
+func errorOf(host string, r *result) error {
+	if r.Error == "" {
+		return nil
+	}
+	err := fmt.Errorf("on %s: %s", host, r.Error)
+	code := r.Code
+	if code != fail.Usage && code != fail.Wanting && code != fail.Unsafe {
+		code = fail.Failed
+	}
+	if r.NeedsLogin {
+		err = fail.Mark(err, datadir.ErrLogin)
+	}
+	if r.Choice != nil {
+		err = fail.Mark(err, r.Choice)
+	}
+	if len(r.Near) > 0 {
+		err = &object.NearFilesError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
+	}
+	if r.Hint == "" {
+		return fail.New(code, err, "")
+	}
+	return fail.New(code, err, "on "+host+": "+r.Hint)
+}
