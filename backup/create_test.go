@@ -156,8 +156,8 @@ func TestCreateForeign(t *testing.T) {
 	o := createOptions(t, r.st, etcd)
 	o.Progress = func(stage string, _, _ int64) { t.Errorf("%s began", stage) }
 	_, err := Create(t.Context(), o)
-	if fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" {
-		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() {
+		t.Errorf("got %v, hint %q", err, fail.AdviceOf(err).String())
 	}
 	if after := r.objects(t); len(after) != len(before) {
 		t.Errorf("the repository holds %v, held %v", after, before)

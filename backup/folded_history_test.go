@@ -18,7 +18,7 @@ import (
 // history describes all that a caller learns about a span.
 func (l *longLog) history(t *testing.T, c *repo.Catalog, since, until point.Point) []string {
 	t.Helper()
-	problem := func(err error) string { return fmt.Sprint(err, fail.ExitCode(err), fail.HintOf(err)) }
+	problem := func(err error) string { return fmt.Sprint(err, fail.ExitCode(err), fail.AdviceOf(err)) }
 	s, err := point.LocateSpan(t.Context(), l.repo, since, until, point.Options{Catalog: c})
 	if err != nil {
 		return []string{problem(err)}

@@ -109,7 +109,7 @@ func (l *longLog) damage(t *testing.T, s object.Segment) {
 // outcome describes all that a caller learns about a point, and with rebuild also about its database.
 func (l *longLog) outcome(t *testing.T, c *repo.Catalog, p point.Point, rebuild bool) []any {
 	t.Helper()
-	problem := func(err error) string { return fmt.Sprint(err, fail.ExitCode(err), fail.HintOf(err)) }
+	problem := func(err error) string { return fmt.Sprint(err, fail.ExitCode(err), fail.AdviceOf(err)) }
 	at, err := point.Locate(t.Context(), l.repo, p, point.Options{Catalog: c})
 	if err != nil {
 		return []any{problem(err)}
@@ -325,12 +325,12 @@ func TestFoldChanged(t *testing.T) {
 	}
 	_, err := materialise()
 	if !errors.Is(err, repo.ErrFoldChanged) || fail.ExitCode(err) != fail.Wanting ||
-		!strings.Contains(fail.HintOf(err), "repeat the command") {
-		t.Errorf("with a removed segment: %v; hint: %s", err, fail.HintOf(err))
+		!strings.Contains(fail.AdviceOf(err).String(), "repeat the command") {
+		t.Errorf("with a removed segment: %v; hint: %s", err, fail.AdviceOf(err).String())
 	}
 	// A search lists the store again.
 	_, err = point.Locate(t.Context(), l.repo, point.Point{Revision: 290}, point.Options{Catalog: c})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--to-revision 281") {
-		t.Errorf("a revision after the removed segment: %v; hint: %s", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "--to-revision 281") {
+		t.Errorf("a revision after the removed segment: %v; hint: %s", err, fail.AdviceOf(err).String())
 	}
 }

@@ -71,7 +71,8 @@ func TestImport(t *testing.T) {
 		"no hash":                   older[:len(older)-32], "half of it": older[:len(older)/2],
 	} {
 		write(b)
-		if _, err := Import(t.Context(), o); fail.ExitCode(err) != fail.Wanting || fail.HintOf(err) == "" {
+		if _, err := Import(t.Context(), o); fail.ExitCode(err) != fail.Wanting ||
+			fail.AdviceOf(err).IsZero() {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -121,7 +122,7 @@ func TestRefuseForeign(t *testing.T) {
 	staging := dbfile.Raft{Members: []dbfile.Member{{ID: 1, PeerURLs: []string{"https://10.9.0.1:2380"}}}}
 	o := ImportOptions{Repo: r.repo}
 	err = o.refuseForeign(t.Context(), newest, staging)
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--adopt") ||
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "--adopt") ||
 		!errors.Is(err, timeline.ErrForeignFile) {
 		t.Errorf("got %v", err)
 	}

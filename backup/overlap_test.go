@@ -154,9 +154,9 @@ func TestNoDuplicateLeft(t *testing.T) {
 		t.Helper()
 		for way, got := range r.everyWay(t, base+5) {
 			if !errors.Is(got.err, changelog.ErrDamaged) || fail.ExitCode(got.err) != fail.Wanting ||
-				hint != "" && way == "materialise" && !strings.Contains(fail.HintOf(got.err), hint) {
+				hint != "" && way == "materialise" && !strings.Contains(fail.AdviceOf(got.err).String(), hint) {
 				t.Errorf("%s: exit code %d, %v, hint %q", way, fail.ExitCode(got.err), got.err,
-					fail.HintOf(got.err))
+					fail.AdviceOf(got.err).String())
 			}
 		}
 	}
@@ -214,9 +214,9 @@ func TestContradictingSegment(t *testing.T) {
 	b := r.segment(t, overlapLine, overlapLine, base+4, base+9, "w", base+9)
 	for way, got := range r.everyWay(t, base+9) { // no other segment has the last ones
 		if !errors.Is(got.err, damage.ErrContradiction) || fail.ExitCode(got.err) != fail.Wanting ||
-			!strings.Contains(fail.HintOf(got.err), "--without-segment "+b.Key) {
+			!strings.Contains(fail.AdviceOf(got.err).String(), "--without-segment "+b.Key) {
 			t.Errorf("%s: exit code %d, %v, hint %q", way, fail.ExitCode(got.err), got.err,
-				fail.HintOf(got.err))
+				fail.AdviceOf(got.err).String())
 		}
 	}
 	if got := valueOf(t, r, point.Point{Without: b.Key}, base+5); got != "v" {

@@ -65,8 +65,8 @@ func wantRefused(t *testing.T, st store.Store, ids []age.Identity, p point.Point
 		t.Errorf("%+v: exit code %d, %v; want %d saying %q", p, fail.ExitCode(err), err, code, says)
 	}
 	for _, h := range append(hints, "") {
-		if fail.HintOf(err) == "" || !strings.Contains(fail.HintOf(err), h) {
-			t.Errorf("%+v: hint %q, want it to name %q", p, fail.HintOf(err), h)
+		if fail.AdviceOf(err).IsZero() || !strings.Contains(fail.AdviceOf(err).String(), h) {
+			t.Errorf("%+v: hint %q, want it to name %q", p, fail.AdviceOf(err).String(), h)
 		}
 	}
 	if len(w.data) > 0 {
@@ -249,7 +249,7 @@ func TestSegmentLies(t *testing.T) {
 			}
 			dir := t.TempDir()
 			_, err = l.Materialise(t.Context(), point.MaterialiseOptions{Path: filepath.Join(dir, "db")})
-			if !errors.Is(err, c.want) || fail.ExitCode(err) != fail.Wanting || fail.HintOf(err) == "" {
+			if !errors.Is(err, c.want) || fail.ExitCode(err) != fail.Wanting || fail.AdviceOf(err).IsZero() {
 				t.Errorf("materialised: exit code %d, %v; want %v", fail.ExitCode(err), err, c.want)
 			}
 			_, err = Export(t.Context(), ExportOptions{

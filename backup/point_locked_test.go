@@ -107,8 +107,8 @@ func TestChangedRecipients(t *testing.T) {
 	l := w.locateWith(t, point.Point{}, retired)
 	_, err := l.Materialise(t.Context(), point.MaterialiseOptions{Path: filepath.Join(t.TempDir(), "db")})
 	if l.Revision != last || !errors.Is(err, envelope.ErrNoIdentity) ||
-		!strings.HasSuffix(fail.HintOf(err), string(old.ID)+" --to-revision 1") {
-		t.Errorf("got %s: %v; hint: %s", l.Resolved(), err, fail.HintOf(err))
+		!strings.HasSuffix(fail.AdviceOf(err).String(), string(old.ID)+" --to-revision 1") {
+		t.Errorf("got %s: %v; hint: %s", l.Resolved(), err, fail.AdviceOf(err).String())
 	}
 	for id, want := range map[*age.X25519Identity]object.SnapshotID{w.id: newest.ID, retired: old.ID} {
 		s, err := point.LocateSpan(t.Context(), w.repo, point.Point{}, point.Point{},

@@ -213,7 +213,7 @@ func TestPointNeedsIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = closed.Materialise(t.Context(), point.MaterialiseOptions{Path: path})
-	if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
+	if fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).IsZero() {
 		t.Errorf("%v, exit code %d", err, fail.ExitCode(err))
 	}
 	_, err = point.Locate(t.Context(), w.repo, point.Point{Time: time.Now().Add(-time.Millisecond)},

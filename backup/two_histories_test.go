@@ -67,8 +67,8 @@ func TestRollbackPastBackup(t *testing.T) {
 		l, first, second := forkedLog(t, other, 3)
 		for reader, err := range l.readEveryWay(t, point.Point{}) {
 			if !errors.Is(err, damage.ErrContradiction) || fail.ExitCode(err) != fail.Wanting ||
-				!strings.Contains(fail.HintOf(err), fmt.Sprintf("--id %s --to-revision 7", first.ID)) {
-				t.Errorf("%s: %v; hint: %s", reader, err, fail.HintOf(err))
+				!strings.Contains(fail.AdviceOf(err).String(), fmt.Sprintf("--id %s --to-revision 7", first.ID)) {
+				t.Errorf("%s: %v; hint: %s", reader, err, fail.AdviceOf(err).String())
 			}
 		}
 		for _, sound := range []point.Point{{ID: first.ID, Revision: 7}, {ID: second.ID}} {

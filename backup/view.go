@@ -90,7 +90,7 @@ func OpenFileView(path string) (*View, error) {
 // how says where a person names that one.
 func wantingSnapshot(ctx context.Context, err error, how string) error {
 	if err = damage.Wanting(ctx, err); fail.ExitCode(err) != fail.Wanting || !fail.AdviceOf(err).IsZero() ||
-		store.HintFor(err) != "" {
+		!store.HintFor(err).IsZero() {
 		return err
 	}
 	return fail.Hint(err, hint.F("choose an earlier snapshot %s, with --to-revision for the changes after it; `{steward backup list}` shows both", how))

@@ -189,9 +189,9 @@ func TestLocateSpan(t *testing.T) {
 		{point.Point{Time: time.Now().Add(time.Hour)}, point.Point{}, fail.Usage, ""},
 	} {
 		s, err := point.LocateSpan(t.Context(), r.repo, c.since, c.until, point.Options{})
-		if fail.ExitCode(err) != c.code || c.hint != "" && fail.HintOf(err) != c.hint {
+		if fail.ExitCode(err) != c.code || c.hint != "" && fail.AdviceOf(err).String() != c.hint {
 			t.Errorf("%+v to %+v: got %+v, %v (exit %d, hint %q)", c.since, c.until, s, err,
-				fail.ExitCode(err), fail.HintOf(err))
+				fail.ExitCode(err), fail.AdviceOf(err).String())
 		}
 	}
 }

@@ -284,7 +284,7 @@ func (o Origin) orLost(c *Cluster, m Member, otherwise string) hint.Text {
 	if o.terse || m.Answer != nil {
 		return hint.Plain(otherwise)
 	}
-	if way := o.advice(c).lost(uint64(m.ID)); !way.IsZero() {
+	if way := o.advice(c).Lost(uint64(m.ID)); !way.IsZero() {
 		return hint.F("if that member is permanently lost: %s", way)
 	}
 	return hint.Plain(otherwise)

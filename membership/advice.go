@@ -71,9 +71,9 @@ func (a *Advice) remove(id uint64, reason string) hint.Text {
 		func(o Origin) (plan.Plan, error) { return o.Remove(ID(id).String()) })
 }
 
-func (a *Advice) update(id uint64, to Address, command hint.Text) string {
+func (a *Advice) update(id uint64, to Address, command hint.Text) hint.Text {
 	return a.ifAccepted(command, "",
-		func(o Origin) (plan.Plan, error) { return o.Update(ID(id).String(), to, false) }).String()
+		func(o Origin) (plan.Plan, error) { return o.Update(ID(id).String(), to, false) })
 }
 
 // member returns a member, or the zero value.
@@ -93,11 +93,9 @@ func (a *Advice) isHidden(id uint64) bool {
 }
 
 // Lost returns the command for a member that is permanently lost: its replacement, or its removal if the
-// remaining members need repair first. "" means that the quorum is lost or that something else comes first:
+// remaining members need repair first. Without one, the quorum is lost or something else comes first:
 // [Advice.Next].
-func (a *Advice) Lost(id uint64) string { return a.lost(id).String() }
-
-func (a *Advice) lost(id uint64) hint.Text {
+func (a *Advice) Lost(id uint64) hint.Text {
 	if a.isHidden(id) {
 		return hint.Text{}
 	}
@@ -110,9 +108,7 @@ func (a *Advice) lost(id uint64) hint.Text {
 }
 
 // Differing returns the command for a member that answers and must start again without its data.
-func (a *Advice) Differing(id uint64, reason string) string { return a.differing(id, reason).String() }
-
-func (a *Advice) differing(id uint64, reason string) hint.Text {
+func (a *Advice) Differing(id uint64, reason string) hint.Text {
 	if name := a.member(id).Name; a.isForPods() && name != "" {
 		return host.RecoverInPod(name)
 	}
@@ -122,20 +118,18 @@ func (a *Advice) differing(id uint64, reason string) hint.Text {
 	return a.replace(id, "").Or(a.replace(id, reason)).Or(a.leadFirst(id)).Or(a.remove(id, reason))
 }
 
-// Promote returns the command that makes a learner a voter, or "" if it would be refused now.
-func (a *Advice) Promote(id uint64) string { return a.promote(id).String() }
-
-func (a *Advice) promote(id uint64) hint.Text {
+// Promote returns the command that makes a learner a voter, unless it would be refused now.
+func (a *Advice) Promote(id uint64) hint.Text {
 	return a.ifAccepted(hint.F("{steward member promote %s}", a.who(id)), "",
 		func(o Origin) (plan.Plan, error) { return o.Promote(ID(id).String()) })
 }
 
-// Remove returns the command that removes a member, or "" if it would be refused now.
-func (a *Advice) Remove(id uint64) string { return a.remove(id, "").String() }
+// Remove returns the command that removes a member, unless it would be refused now.
+func (a *Advice) Remove(id uint64) hint.Text { return a.remove(id, "") }
 
-// Readvertise returns the command that gives a member a client URL by which every machine reaches it, or ""
-// if it would be refused now.
-func (a *Advice) Readvertise(id uint64) string {
+// Readvertise returns the command that gives a member a client URL by which every machine reaches it, unless
+// it would be refused now.
+func (a *Advice) Readvertise(id uint64) hint.Text {
 	m := a.member(id)
 	client := probe.Member{PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}.AtPeer()
 	return a.update(id, Address{PeerURLs: m.PeerURLs, ClientURLs: []string{client}},
@@ -145,19 +139,17 @@ func (a *Advice) Readvertise(id uint64) string {
 // anyAddress stands for an address that the operator fills in. RFC 5737 reserves it for examples.
 const anyAddress = "://192.0.2.1:2380"
 
-// Readdress returns the command that tells the cluster a member's new address, a placeholder in capitals, or
-// "" if it would be refused now.
-func (a *Advice) Readdress(id uint64) string {
+// Readdress returns the command that tells the cluster a member's new address, a placeholder in capitals,
+// unless it would be refused now.
+func (a *Advice) Readdress(id uint64) hint.Text {
 	scheme, _, _ := strings.Cut(cmp.Or(a.member(id).PeerURLs...), "://")
 	return a.update(id, Address{PeerURLs: []string{scheme + anyAddress}},
 		hint.F("{steward member update %s %s://ADDRESS:2380}", a.who(id), scheme))
 }
 
-// Grow returns the command that adds a voter on a new machine, whose address is a placeholder in capitals, or
-// "" if it would be refused now. An only member on loopback is updated first.
-func (a *Advice) Grow() string { return a.grow().String() }
-
-func (a *Advice) grow() hint.Text {
+// Grow returns the command that adds a voter on a new machine, whose address is a placeholder in capitals,
+// unless it would be refused now. An only member on loopback is updated first.
+func (a *Advice) Grow() hint.Text {
 	if a.cluster == nil {
 		return hint.Text{}
 	}
@@ -182,28 +174,26 @@ func (a *Advice) grow() hint.Text {
 	return add
 }
 
-// Next returns what to do first about the cluster as a whole, or "" if its members are in order.
-func (a *Advice) Next() string { return a.next().String() }
-
-func (a *Advice) next() hint.Text {
+// Next returns what to do first about the cluster as a whole, unless its members are in order.
+func (a *Advice) Next() hint.Text {
 	if a.cluster == nil {
 		return hint.Text{}
 	}
 	if !a.cluster.model.State().CanCommit() {
-		return a.recovery()
+		return a.Recover()
 	}
 	var learners, voters hint.Text
 	for _, m := range a.cluster.Members {
 		var next hint.Text
 		switch id := uint64(m.ID); {
 		case m.Answer != nil:
-			next = a.promote(id)
+			next = a.Promote(id)
 		case a.isHidden(id):
 			next = reachAll
 		case a.isForPods() && m.Name != "":
 			next = hint.F("%s heals by itself once its pod runs: %s", m.Name, host.LogOfPod(m.Name))
 		default:
-			next = a.lost(id)
+			next = a.Lost(id)
 		}
 		if m.Learner {
 			learners = learners.Or(next)
@@ -220,7 +210,7 @@ func (o Origin) instead(c *Cluster, safe string) hint.Text {
 	if o.terse {
 		return hint.Plain(safe)
 	}
-	return o.advice(c).next().Or(hint.Plain(safe))
+	return o.advice(c).Next().Or(hint.Plain(safe))
 }
 
 // Place is what a restore command on this machine needs. Empty fields have the usual values.
@@ -238,9 +228,7 @@ func (a *Advice) isForPods() bool { return a.origin.Place.Pods != nil }
 
 // Recover returns what brings back a cluster without a quorum: starting the members that it lacks, or else
 // restoring what is left as a cluster of one.
-func (a *Advice) Recover() string { return a.recovery().String() }
-
-func (a *Advice) recovery() hint.Text {
+func (a *Advice) Recover() hint.Text {
 	switch v := a.origin.View; {
 	case v != nil && v.Agreed().Quorum:
 		return reachAll

@@ -62,10 +62,10 @@ func TestHints(t *testing.T) {
 		}
 		for name, make := range wants(o, c, s) {
 			_, err := make()
-			for _, command := range commandsIn(fail.HintOf(err)) {
+			for _, command := range commandsIn(fail.AdviceOf(err).String()) {
 				_, changes, again := typed(t, o.View, command)
 				if again != nil {
-					t.Fatalf("%v: %s: %v\nhint: %s\n%s: %v", s, name, err, fail.HintOf(err), command, again)
+					t.Fatalf("%v: %s: %v\nhint: %s\n%s: %v", s, name, err, fail.AdviceOf(err).String(), command, again)
 				}
 				if changes {
 					commands++
@@ -109,8 +109,8 @@ func TestAdviceEnds(t *testing.T) {
 		seen := []shape{first}
 		for s := first; ; {
 			next := Advise(s.view(), Place{}, 0).Next()
-			commands := commandsIn(next)
-			if next == "" {
+			commands := commandsIn(next.String())
+			if next.IsZero() {
 				if whole := s.up == 1<<s.members-1 && s.nameless == 0; !whole {
 					t.Fatalf("%v: nothing is advised, %v", s, seen)
 				}
@@ -160,11 +160,11 @@ func TestRestoreAdvised(t *testing.T) {
 		Place{Name: "m0", PeerURL: "https://10.0.0.1:2380", DataDir: "/data/etcd"}, 0).Next()
 	want := "start etcd on 1 of these: m1, m2; if that is impossible: on the machine of " +
 		"m0, once etcd is stopped there: steward restore survivor"
-	if got != want {
+	if got.String() != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	got = Advise(shape{members: 3, version: "3.6.16"}.view(), Place{Name: "m0"}, 0).Recover()
-	if want := "on one of the masters: steward restore plan"; got != want {
+	if want := "on one of the masters: steward restore plan"; got.String() != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	// One became two, and the second one never ran: it can still be started.
@@ -172,7 +172,7 @@ func TestRestoreAdvised(t *testing.T) {
 	want = "start etcd on the machine of https://10.0.0.2:2380, where it has never run (--name=m1 " +
 		"--initial-cluster-state=existing " +
 		"--initial-cluster=m0=https://10.0.0.1:2380,m1=https://10.0.0.2:2380); "
-	if !strings.HasPrefix(got, want) {
+	if !strings.HasPrefix(got.String(), want) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

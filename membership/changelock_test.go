@@ -121,8 +121,8 @@ func TestCheckLogin(t *testing.T) {
 			}, t.Logf).CheckLogin(ctx)
 		}
 		err := check("", "")
-		if fail.ExitCode(err) != want || !strings.Contains(fail.HintOf(err), "--user root") {
-			t.Errorf("%s without a user: got %v with the hint %q, want exit %d", version, err, fail.HintOf(err), want)
+		if fail.ExitCode(err) != want || !strings.Contains(fail.AdviceOf(err).String(), "--user root") {
+			t.Errorf("%s without a user: got %v with the hint %q, want exit %d", version, err, fail.AdviceOf(err).String(), want)
 		}
 		err = check("root", "pw")
 		etcd.Stop(0)

@@ -14,12 +14,12 @@ import (
 
 // Gate is a precondition that is not met.
 type Gate struct {
-	Rule     string // what must hold
-	Evidence string // what was seen instead
-	Safe     string // what makes it hold
-	Force    bool   // an operator may override it with a reason
-	Member   uint64 // that it is about; 0: the cluster
-	Fix      Fix    // the change of members that makes it hold; 0: Safe says it all
+	Rule     string    // what must hold
+	Evidence string    // what was seen instead
+	Safe     hint.Text // what makes it hold
+	Force    bool      // an operator may override it with a reason
+	Member   uint64    // that it is about; 0: the cluster
+	Fix      Fix       // the change of members that makes it hold; 0: Safe says it all
 }
 
 // Fix is a change of members. Package membership knows its command.
@@ -56,7 +56,7 @@ func PassGates(gates []Gate, force string, advise func(Gate) hint.Text) (overrid
 	if len(closed) == 0 {
 		return overridden, nil
 	}
-	text := hint.Parse(closed[0].Safe)
+	text := closed[0].Safe
 	if advise != nil {
 		text = advise(closed[0])
 	}
@@ -141,7 +141,7 @@ func (c GateCluster) Agreement() (all []Gate) {
 		all = append(all, Gate{
 			Rule:     "all members agree on the members and the leader",
 			Evidence: who + ": " + d.Text,
-			Safe:     hint.F("wait until the election is over; if it persists: {steward health}").String(),
+			Safe:     hint.F("wait until the election is over; if it persists: {steward health}"),
 		})
 	}
 	return all
@@ -153,7 +153,7 @@ func (c GateCluster) Answering() (all []Gate) {
 		if m.Answer == nil {
 			all = append(all, Gate{
 				Rule: "every voter answers", Evidence: m.Name + " does not", Member: m.ID, Force: true,
-				Safe: hint.F("bring it back: {steward health}").String(), Fix: FixRemoveMember,
+				Safe: hint.F("bring it back: {steward health}"), Fix: FixRemoveMember,
 			})
 		}
 	}
@@ -167,7 +167,7 @@ func (c GateCluster) Applied() (all []Gate) {
 			all = append(all, Gate{
 				Rule:     fmt.Sprintf("every voter has applied all but %d committed entries", MaxLag),
 				Evidence: fmt.Sprintf("%s lacks %d", m.Name, n), Member: m.ID, Force: true,
-				Safe: "wait until it has caught up",
+				Safe: hint.Plain("wait until it has caught up"),
 			})
 		}
 	}
@@ -208,16 +208,16 @@ func (c GateCluster) alarm(a probe.Alarm) Gate {
 	}
 	g := Gate{
 		Rule: "no alarm is raised", Evidence: a.Kind + " of " + of, Member: a.Member,
-		Force: true, Safe: hint.F("{steward health}").String(),
+		Force: true, Safe: hint.F("{steward health}"),
 	}
 	switch {
 	case a.Kind == "CORRUPT":
 		g.Force, g.Fix = false, FixReplaceMember
-		g.Safe = hint.F("find the member whose data differs, and replace it: {steward health}").String()
+		g.Safe = hint.F("find the member whose data differs, and replace it: {steward health}")
 	case i < 0 && a.Member != 0:
-		g.Safe = hint.F("{steward alarm disarm}").String()
+		g.Safe = hint.F("{steward alarm disarm}")
 	case a.Kind == "NOSPACE":
-		g.Safe = hint.F("{steward nospace}").String()
+		g.Safe = hint.F("{steward nospace}")
 	}
 	return g
 }
@@ -235,7 +235,7 @@ func (c GateCluster) SameData(certain bool) (all []Gate) {
 		if d.Certain || certain {
 			return []Gate{{
 				Rule: "all members hold the same data", Evidence: d.Evidence(name),
-				Safe: hint.F("find the member whose data differs, and replace it: {steward health}").String(),
+				Safe: hint.F("find the member whose data differs, and replace it: {steward health}"),
 			}}
 		}
 	}
@@ -245,11 +245,11 @@ func (c GateCluster) SameData(certain bool) (all []Gate) {
 	for _, m := range uncompared(c.voters(false)) {
 		g := Gate{
 			Rule: "all members' data are known to be equal", Evidence: m.Name + " gave no hash",
-			Member: m.ID, Safe: hint.F("bring it back, or replace it: {steward health}").String(), Fix: FixRemoveMember,
+			Member: m.ID, Safe: hint.F("bring it back, or replace it: {steward health}"), Fix: FixRemoveMember,
 		}
 		if m.Answer != nil && m.Answer.Hash != nil {
 			g.Evidence += " of the same revisions"
-			g.Safe = "wait until the compaction has ended"
+			g.Safe = hint.Plain("wait until the compaction has ended")
 		}
 		all = append(all, g)
 	}

@@ -66,7 +66,7 @@ func (c *Cluster) gates(s scope, led time.Duration) []Gate {
 
 var noLeader = Gate{
 	Rule: "the cluster has a leader", Evidence: "no member knows one",
-	Safe: hint.F("{steward health}").String(),
+	Safe: hint.F("{steward health}"),
 	Fix:  FixRestoreQuorum,
 }
 
@@ -79,7 +79,7 @@ func (c *Cluster) led(since time.Duration) []Gate {
 		return []Gate{{
 			Rule:     fmt.Sprintf("no change of leader within %v", calm),
 			Evidence: fmt.Sprintf("it changed %v ago", since.Round(time.Second)),
-			Safe:     "wait a minute", Force: true,
+			Safe:     hint.Plain("wait a minute"), Force: true,
 		}}
 	}
 	return nil
@@ -91,7 +91,7 @@ func (c *Cluster) permitted(s scope) (all []Gate) {
 		if m.ID != s.leaves && !m.Learner && m.Answer != nil && m.Answer.AuthRefused {
 			all = append(all, Gate{
 				Rule: "this user may read everything", Evidence: m.String() + " refuses",
-				Safe: "pass a user with the role root: --user root --password-file FILE",
+				Safe: hint.Plain("pass a user with the role root: --user root --password-file FILE"),
 			})
 		}
 	}
@@ -108,7 +108,7 @@ func near(c GateCluster) (all []Gate) {
 			all = append(all, Gate{
 				Rule: "every voter is near the leader", Evidence: fmt.Sprintf("%s is %d entries behind",
 					m.Name, n),
-				Safe: "wait until it has caught up", Force: true,
+				Safe: hint.Plain("wait until it has caught up"), Force: true,
 			})
 		}
 		for _, e := range m.Answer.Errors {
@@ -116,7 +116,7 @@ func near(c GateCluster) (all []Gate) {
 			if !strings.Contains(e, "alarm") && !strings.Contains(e, "no leader") {
 				all = append(all, Gate{
 					Rule: "no member reports an error", Evidence: m.Name + ": " + e,
-					Safe:  hint.F("{steward health}").String(),
+					Safe:  hint.F("{steward health}"),
 					Force: true,
 				})
 			}
@@ -144,7 +144,7 @@ func (c *Cluster) versions(s scope) []Gate {
 	return []Gate{{
 		Rule: "all servers run one minor version", Evidence: strings.Join(seen, " and ") +
 			" run side by side",
-		Safe: "finish the upgrade first", Force: true,
+		Safe: hint.Plain("finish the upgrade first"), Force: true,
 	}}
 }
 
@@ -156,7 +156,7 @@ func (c *Cluster) learners(s scope) (all []Gate) {
 		}
 		all = append(all, Gate{
 			Rule: "the cluster has no learner", Evidence: m.String() + " is one", Force: true,
-			Safe: "promote or remove it first", Member: uint64(m.ID), Fix: FixSettleLearner,
+			Safe: hint.Plain("promote or remove it first"), Member: uint64(m.ID), Fix: FixSettleLearner,
 		})
 	}
 	return all
@@ -165,28 +165,28 @@ func (c *Cluster) learners(s scope) (all []Gate) {
 // hint returns what makes a precondition hold, with the command if the change that it takes is accepted.
 func (o Origin) hint(c *Cluster, g Gate) hint.Text {
 	if o.terse || g.Fix == 0 {
-		return hint.Parse(g.Safe)
+		return g.Safe
 	}
 	text, way := "", hint.Text{}
 	switch a := o.advice(c); g.Fix {
 	case FixRestoreQuorum:
-		way = a.recovery()
+		way = a.Recover()
 	case FixRemoveMember:
 		if a.isHidden(g.Member) {
 			return reachAll
 		}
-		text, way = "bring it back; if it is permanently lost: ", a.remove(g.Member, "").Or(a.next())
+		text, way = "bring it back; if it is permanently lost: ", a.remove(g.Member, "").Or(a.Next())
 	case FixReplaceMember:
 		if len(c.sides().Differences) == 0 { // otherwise, the alarm may blame the wrong one
-			text, way = "replace that member: ", a.differing(g.Member, "its data is corrupt")
+			text, way = "replace that member: ", a.Differing(g.Member, "its data is corrupt")
 		}
 	case FixSettleLearner:
-		text, way = g.Safe+": ", a.promote(g.Member).Or(a.remove(g.Member, ""))
+		text, way = g.Safe.String()+": ", a.Promote(g.Member).Or(a.remove(g.Member, ""))
 	case FixAddMember:
-		text, way = g.Safe+": ", a.grow()
+		text, way = g.Safe.String()+": ", a.Grow()
 	}
 	if way.IsZero() {
-		return hint.Parse(g.Safe)
+		return g.Safe
 	}
 	return hint.F("%s%s", text, way)
 }
@@ -230,7 +230,7 @@ func (c *Cluster) dataGates(leaves ID) []Gate {
 	return append(gates, Gate{
 		Rule:     "the leader has the data that a new member is to get",
 		Evidence: leader.Short() + " differs from " + next.Short(),
-		Safe:     c.moveLeader(next).String(),
+		Safe:     c.moveLeader(next),
 	})
 }
 

@@ -81,8 +81,8 @@ func TestGates(t *testing.T) {
 		}
 		_, err := add("")
 		wantRefused(t, name, err, fail.Unsafe, tc.words, tc.hint)
-		if offered := strings.Contains(fail.HintOf(err), "to override it"); offered != tc.force {
-			t.Errorf("%s: the hint is %q, and it may be forced: %v", name, fail.HintOf(err), tc.force)
+		if offered := strings.Contains(fail.AdviceOf(err).String(), "to override it"); offered != tc.force {
+			t.Errorf("%s: the hint is %q, and it may be forced: %v", name, fail.AdviceOf(err).String(), tc.force)
 		}
 		p, err := add("the test says so")
 		if (err == nil) != tc.force {
@@ -238,7 +238,7 @@ func TestAlarmAllowsItsRepair(t *testing.T) {
 					want = "steward member move-leader m2"
 				}
 				got := Advise(v, Place{}, 0).Differing(uint64(0xa0+i), "differs")
-				if got != want {
+				if got.String() != want {
 					t.Errorf("hashes %v, alarm of %x: the advice for m%d is %q, want %q", sums, blamed, i, got, want)
 				}
 			}

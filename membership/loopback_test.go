@@ -16,14 +16,14 @@ func TestGrowFromLocalhost(t *testing.T) {
 		m := &v.Answers[0].Members[0]
 		m.PeerURLs, m.ClientURLs = []string{"http://" + name + ":2380"}, []string{"http://" + name + ":2379"}
 		_, err := Origin{View: v}.Add(Newcomer{Name: "m1", PeerURL: "http://10.0.0.2:2380"})
-		if fail.ExitCode(err) != fail.Unsafe || !strings.HasSuffix(fail.HintOf(err), update) {
-			t.Errorf("%s: %v, hint %q", name, err, fail.HintOf(err))
+		if fail.ExitCode(err) != fail.Unsafe || !strings.HasSuffix(fail.AdviceOf(err).String(), update) {
+			t.Errorf("%s: %v, hint %q", name, err, fail.AdviceOf(err).String())
 		}
 		if _, err := (Origin{View: v}).Add(Newcomer{Name: "m1", PeerURL: "http://127.0.0.1:2480"}); err != nil {
 			t.Errorf("%s: a second member on the same machine: %v", name, err)
 		}
 		want := []string{update, "steward member add m1 http://ADDRESS:2380"}
-		if got := commandsIn(Advise(v, Place{}, 0).Grow()); !slices.Equal(got, want) {
+		if got := commandsIn(Advise(v, Place{}, 0).Grow().String()); !slices.Equal(got, want) {
 			t.Errorf("%s: the advice is %q, want %q", name, got, want)
 		}
 	}

@@ -199,8 +199,8 @@ func TestPlansKeepQuorum(t *testing.T) {
 				p, err := make()
 				if err != nil {
 					if code := fail.ExitCode(err); code != fail.Unsafe && code != fail.Usage &&
-						code != fail.Failed || fail.HintOf(err) == "" {
-						t.Fatalf("%v: %s: exit code %d, hint %q: %v", s, name, code, fail.HintOf(err), err)
+						code != fail.Failed || fail.AdviceOf(err).IsZero() {
+						t.Fatalf("%v: %s: exit code %d, hint %q: %v", s, name, code, fail.AdviceOf(err).String(), err)
 					}
 					refused++
 					continue
@@ -288,9 +288,9 @@ operator repoint-kubernetes []`
 func wantRefused(t *testing.T, name string, err error, code fail.Code, words, hint string) {
 	t.Helper()
 	if err == nil || fail.ExitCode(err) != code || !strings.Contains(err.Error(), words) ||
-		!strings.Contains(fail.HintOf(err), hint) || strings.Contains(err.Error(), "\n") {
+		!strings.Contains(fail.AdviceOf(err).String(), hint) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("%s: exit code %d, %v, hint %q; want %d, %q, %q", name, fail.ExitCode(err), err,
-			fail.HintOf(err), code, words, hint)
+			fail.AdviceOf(err).String(), code, words, hint)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
 )
@@ -57,6 +58,6 @@ func (c *Cluster) lastSpare(m Member) []Gate {
 	return []Gate{{
 		Rule:     "the cluster keeps tolerating a failure",
 		Evidence: fmt.Sprintf("without %s it would have %s, and tolerate no failure", m.Spec, after),
-		Force:    true, Safe: "add another member first", Fix: FixAddMember,
+		Force:    true, Safe: hint.Plain("add another member first"), Fix: FixAddMember,
 	}}
 }

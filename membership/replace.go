@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
 )
@@ -100,7 +101,7 @@ func (c *Cluster) dead(m Member) []Gate {
 	}
 	return []Gate{{
 		Rule: "only a dead member is replaced", Evidence: m.String() + " " + what, Force: true,
-		Safe: "add the new one first, and then remove this one", Fix: FixAddMember,
+		Safe: hint.Plain("add the new one first, and then remove this one"), Fix: FixAddMember,
 	}}
 }
 

@@ -54,13 +54,13 @@ func (c *Cluster) updatable(m Member, to Address) []Gate {
 		(to.ClientURLs == nil || address.SameSet(m.ClientURLs, to.ClientURLs)):
 		return []Gate{{
 			Rule: "an update changes something", Evidence: m.String() + " has that URL already",
-			Safe: hint.F("nothing to do: {steward member list}").String(),
+			Safe: hint.F("nothing to do: {steward member list}"),
 		}}
 	case m.Learner && c.model.Rules.UpdatePromotes: // whatever it changes
 		return []Gate{{
 			Rule:     "an update leaves a learner a learner",
 			Evidence: "etcd " + c.Version + " would make " + m.String() + " a voter (etcd issue 21694)",
-			Safe:     "remove it and add it again, or upgrade etcd to 3.5.31 or 3.6.12 first",
+			Safe:     hint.Plain("remove it and add it again, or upgrade etcd to 3.5.31 or 3.6.12 first"),
 		}}
 	}
 	return nil

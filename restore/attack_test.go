@@ -121,7 +121,7 @@ func TestForeignLeftovers(t *testing.T) {
 				t.Fatalf("got %v", err)
 			}
 			unharmed()
-			_, command, _ := strings.Cut(fail.HintOf(err), "then rename it: ")
+			_, command, _ := strings.Cut(fail.AdviceOf(err).String(), "then rename it: ")
 			if out, err := exec.Command("/bin/sh", "-c", command).CombinedOutput(); err != nil {
 				t.Fatalf("%s: %v: %s", command, err, out)
 			}

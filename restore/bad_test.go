@@ -26,7 +26,7 @@ func wantFailure(t *testing.T, o Options, code fail.Code, says string) {
 	if err == nil || fail.ExitCode(err) != code || !strings.Contains(err.Error(), says) {
 		t.Errorf("exit %d, %v; want exit %d saying %q", fail.ExitCode(err), err, code, says)
 	}
-	if fail.HintOf(err) == "" {
+	if fail.AdviceOf(err).IsZero() {
 		t.Errorf("no hint with %v", err)
 	}
 	wantNothing(t, dir, before)
@@ -53,8 +53,8 @@ func TestNoIdentity(t *testing.T) {
 	// A dry run is a plan alone: it has to fail as the real run does, and pass with the right identity among
 	// others.
 	_, err = Prepare(t.Context(), o)
-	if !errors.Is(err, envelope.ErrNoIdentity) || !strings.Contains(fail.HintOf(err), "--identity FILE") {
-		t.Errorf("a plan with another's identity: %v (hint %q)", err, fail.HintOf(err))
+	if !errors.Is(err, envelope.ErrNoIdentity) || !strings.Contains(fail.AdviceOf(err).String(), "--identity FILE") {
+		t.Errorf("a plan with another's identity: %v (hint %q)", err, fail.AdviceOf(err).String())
 	}
 	o.Identities = []age.Identity{other, mine}
 	if p, err := Prepare(t.Context(), o); err != nil || !p.Source.Encrypted {
@@ -143,7 +143,7 @@ func TestDamagedObject(t *testing.T) {
 			flipped[i] ^= 1 << rng.IntN(8)
 			put(flipped)
 			if _, err := DataDir(t.Context(), o); err == nil || fail.ExitCode(err) != fail.Wanting ||
-				fail.HintOf(err) == "" {
+				fail.AdviceOf(err).IsZero() {
 				t.Errorf("a bit flipped in byte %d of %d: %v", i, len(whole), err)
 			}
 			if p, err := Prepare(t.Context(), o); to != nil && i <= 40 && fail.ExitCode(err) != fail.Wanting {
@@ -214,7 +214,7 @@ func TestOccupied(t *testing.T) {
 	c := start(t, "3.6", res)
 	_, err = Prepare(t.Context(), o)
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), "a running etcd has locked") ||
-		!strings.Contains(fail.HintOf(err), "stop etcd on every member") {
+		!strings.Contains(fail.AdviceOf(err).String(), "stop etcd on every member") {
 		t.Errorf("under a running etcd: %v", err)
 	}
 	wal := o
@@ -376,8 +376,9 @@ func TestUsage(t *testing.T) {
 	} {
 		o := good
 		change(&o)
-		if _, err := Prepare(t.Context(), o); fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
-			t.Errorf("%s: exit %d, %v, hint %q", name, fail.ExitCode(err), err, fail.HintOf(err))
+		if _, err := Prepare(t.Context(), o); fail.ExitCode(err) != fail.Usage ||
+			fail.AdviceOf(err).IsZero() {
+			t.Errorf("%s: exit %d, %v, hint %q", name, fail.ExitCode(err), err, fail.AdviceOf(err).String())
 		}
 	}
 	if _, err := Prepare(t.Context(), good); fail.ExitCode(err) != fail.Wanting ||

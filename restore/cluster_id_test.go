@@ -224,7 +224,7 @@ func TestDecideRefuses(t *testing.T) {
 		if fail.ExitCode(err) != c.code || err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: exit %d, %v; want exit %d saying %q", name, fail.ExitCode(err), err, c.code, c.says)
 		}
-		if fail.HintOf(err) == "" {
+		if fail.AdviceOf(err).IsZero() {
 			t.Errorf("%s: no hint with %v", name, err)
 		}
 		c.o.AllowSameClusterID = true

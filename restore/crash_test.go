@@ -107,9 +107,9 @@ func TestCrash(t *testing.T) {
 					if placed {
 						_, err := Prepare(t.Context(), o)
 						if fail.ExitCode(err) != fail.Unsafe ||
-							!strings.Contains(fail.HintOf(err),
+							!strings.Contains(fail.AdviceOf(err).String(),
 								"complete result of an interrupted restore: start etcd on it") {
-							t.Errorf("a plan for what is finished: %v (%s)", err, fail.HintOf(err))
+							t.Errorf("a plan for what is finished: %v (%s)", err, fail.AdviceOf(err).String())
 						}
 						return
 					}

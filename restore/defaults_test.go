@@ -41,7 +41,7 @@ func TestDefaultsOfTheMachine(t *testing.T) {
 			o, _, err := o.withMembers(c.manifest)
 			got := strings.Join([]string{o.Name, o.DataDir, o.WALDir, o.InitialCluster}, " ")
 			if c.want == "" {
-				hint := fail.HintOf(err)
+				hint := fail.AdviceOf(err).String()
 				if fail.ExitCode(err) != fail.Usage || !strings.Contains(hint, "--initial-cluster "+o.Name) {
 					t.Errorf("got %q, %v, hint %q", got, err, hint)
 				}

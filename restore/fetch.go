@@ -65,7 +65,7 @@ func (p *Plan) explainDamage(ctx context.Context, l *point.Located, err error) e
 	if errors.Is(err, store.Unreadable) { // a retrieval takes hours
 		if id, ok := p.otherSnapshot(ctx, l); ok {
 			return fail.Hint(err, hint.F("try another snapshot with --id %s --to-revision %d; or %s", id, l.Revision,
-				hint.Parse(store.HintFor(err))))
+				store.HintFor(err)))
 		}
 	}
 	if !isDamage(ctx, err) {

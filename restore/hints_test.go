@@ -20,7 +20,7 @@ func TestHintsOnOddPath(t *testing.T) {
 		err := check()
 		commands := fail.AdviceOf(err).Commands()
 		if len(commands) != 1 {
-			t.Fatalf("%v: hint %q, want one command", err, fail.HintOf(err))
+			t.Fatalf("%v: hint %q, want one command", err, fail.AdviceOf(err).String())
 		}
 		sh := exec.Command("sh", "-c", commands[0].String())
 		sh.Dir = top

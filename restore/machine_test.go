@@ -46,7 +46,7 @@ func TestFullDisk(t *testing.T) {
 			o.step = atStep(step, func() { fillDisk(t, filler) })
 			_, err := DataDir(t.Context(), o)
 			if err == nil || !strings.Contains(err.Error(), "no space left") || step == "fetch" &&
-				fail.HintOf(err) == "" {
+				fail.AdviceOf(err).IsZero() {
 				t.Errorf("full before %q: %v", step, err)
 			}
 			wantNothing(t, dir, []string{"", "/filler"})

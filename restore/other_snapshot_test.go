@@ -62,8 +62,8 @@ func TestDamagedNewest(t *testing.T) {
 			}
 			_, err := DataDir(t.Context(), w.options(t, p))
 			flags := fmt.Sprintf("--id %s --to-revision %d", older.ID, to)
-			if fail.ExitCode(err) != fail.Wanting || !strings.Contains(fail.HintOf(err), flags) {
-				t.Errorf("%s, %+v: %v\nhint: %s\nwant %s", what, p, err, fail.HintOf(err), flags)
+			if fail.ExitCode(err) != fail.Wanting || !strings.Contains(fail.AdviceOf(err).String(), flags) {
+				t.Errorf("%s, %+v: %v\nhint: %s\nwant %s", what, p, err, fail.AdviceOf(err).String(), flags)
 			}
 		}
 		res, err := DataDir(t.Context(),
@@ -93,9 +93,10 @@ func TestDamagedNewest(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := DataDir(t.Context(), w.options(t, point.Point{})); !strings.Contains(fail.HintOf(err),
+	_, err := DataDir(t.Context(), w.options(t, point.Point{}))
+	if !strings.Contains(fail.AdviceOf(err).String(),
 		string(oldest.ID)) {
-		t.Errorf("two are damaged: %v\nhint: %s", err, fail.HintOf(err))
+		t.Errorf("two are damaged: %v\nhint: %s", err, fail.AdviceOf(err).String())
 	}
 	flip(oldest)
 	if _, err := verify.Run(t.Context(), verify.Options{
@@ -105,7 +106,7 @@ func TestDamagedNewest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := DataDir(t.Context(),
-		w.options(t, point.Point{})); fail.HintOf(err) != damagedHint.String() {
-		t.Errorf("all are damaged: %v\nhint: %s", err, fail.HintOf(err))
+		w.options(t, point.Point{})); fail.AdviceOf(err).String() != damagedHint.String() {
+		t.Errorf("all are damaged: %v\nhint: %s", err, fail.AdviceOf(err).String())
 	}
 }

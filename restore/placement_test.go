@@ -53,7 +53,7 @@ func TestSyncFails(t *testing.T) {
 				t.Error(err)
 			}
 			placed := step == "data directory renamed"
-			if placed && (!strings.Contains(err.Error(), "complete and in place") || fail.HintOf(err) == "") {
+			if placed && (!strings.Contains(err.Error(), "complete and in place") || fail.AdviceOf(err).IsZero()) {
 				t.Errorf("wal %v, %s: %v does not name the directory that was placed", wal, step, err)
 			}
 			want := []string{""}

@@ -183,7 +183,7 @@ func PrintAcceptance(page *term.Page) {
 	page.Line("")
 	page.Line("Other machines see a break in history until you accept this restore.")
 	page.Line("Once etcd runs, type this on a trusted master, or with Helm in steward's pod:")
-	page.Line("  %s", hint.Parse(timeline.AcceptCommand).Elsewhere())
+	page.Line("  %s", timeline.AcceptCommand.Elsewhere())
 }
 
 // describeLeast follows an estimate of the disk space that is needed.

@@ -149,10 +149,10 @@ func TestUnsignedOrigin(t *testing.T) {
 	r := must(repo.Open(ctx, st, "main"))
 	r.Trusting(repotest.NewHost(t, "here").Policy(repotest.NewHost(t, "m1")))
 	if _, err := restore.FindOrigin(ctx, r, 1); fail.ExitCode(err) != fail.Unsafe ||
-		!strings.HasSuffix(fail.HintOf(err), "--to-revision 5 --first-revision 9") {
-		t.Errorf("%v, hint %q", err, fail.HintOf(err))
+		!strings.HasSuffix(fail.AdviceOf(err).String(), "--to-revision 5 --first-revision 9") {
+		t.Errorf("%v, hint %q", err, fail.AdviceOf(err).String())
 	}
-	if _, err := restore.FindOrigin(ctx, r, 2); err == nil || strings.Contains(fail.HintOf(err), "reboot") {
-		t.Errorf("%v, hint %q", err, fail.HintOf(err))
+	if _, err := restore.FindOrigin(ctx, r, 2); err == nil || strings.Contains(fail.AdviceOf(err).String(), "reboot") {
+		t.Errorf("%v, hint %q", err, fail.AdviceOf(err).String())
 	}
 }

@@ -175,7 +175,7 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	if res.Recorded {
 		return
 	}
-	res.Accept = strings.Fields(timeline.AcceptCommand)
+	res.Accept = timeline.AcceptCommand.Commands()[0].Words
 	if err == nil {
 		res.Warn(OutsiderWarning)
 		return

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-func withHint(err error) string { return fmt.Sprintf("%v; %s", err, fail.HintOf(err)) }
+func withHint(err error) string { return fmt.Sprintf("%v; %s", err, fail.AdviceOf(err).String()) }
 
 func TestUnreachableTexts(t *testing.T) {
 	const nearest = "; the nearest restore points: --to-revision "

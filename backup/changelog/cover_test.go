@@ -107,7 +107,7 @@ func check(t *testing.T, snaps []Snapshot, segs []object.Segment, top object.Rev
 			continue
 		}
 		var u *UnreachableError
-		if !errors.As(err, &u) || fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" {
+		if !errors.As(err, &u) || fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() {
 			t.Fatalf("revision %d: got %v, want a refusal with a hint", r, err)
 		}
 		above := r + 1
@@ -282,13 +282,13 @@ func TestCoverMissing(t *testing.T) {
 		}
 	}
 	if _, err := Cover(nil, segs, line, 150); err == nil ||
-		fail.HintOf(err) != "`steward backup list` shows what can be restored" {
-		t.Errorf("without a snapshot: got %v, %s", err, fail.HintOf(err))
+		fail.AdviceOf(err).String() != "`steward backup list` shows what can be restored" {
+		t.Errorf("without a snapshot: got %v, %s", err, fail.AdviceOf(err).String())
 	}
 	_, err := Cover(snaps, segs[2:], line, 130)
-	if want := "the nearest restore points: --to-revision 100, or --to-revision 190"; fail.HintOf(
-		err) != want {
-		t.Errorf("got hint %q, want %q", fail.HintOf(err), want)
+	if want := "the nearest restore points: --to-revision 100, or --to-revision 190"; fail.AdviceOf(
+		err).String() != want {
+		t.Errorf("got hint %q, want %q", fail.AdviceOf(err).String(), want)
 	}
 }
 

@@ -81,9 +81,9 @@ func TestResolve(t *testing.T) {
 		if c.refused != "" {
 			text, hint, _ := strings.Cut(c.refused, "|")
 			if err == nil || !strings.Contains(err.Error(), text) ||
-				!strings.Contains(fail.HintOf(err), hint) {
+				!strings.Contains(fail.AdviceOf(err).String(), hint) {
 				t.Errorf("%d s: got %+v, %v, hint %q; want refused with %q", c.seconds, m, err,
-					fail.HintOf(err), c.refused)
+					fail.AdviceOf(err).String(), c.refused)
 			}
 			continue
 		}

@@ -68,7 +68,7 @@ func Wanting(ctx context.Context, err error) error {
 	if _, ok := Of(ctx, err); ok && fail.ExitCode(err) == fail.Failed {
 		advice := fail.AdviceOf(err)
 		if errors.Is(err, store.Unreadable) { // callers would add their advice on damage
-			advice = advice.Or(hint.Parse(store.HintFor(err)))
+			advice = advice.Or(store.HintFor(err))
 		}
 		return fail.New(fail.Wanting, err, advice)
 	}
@@ -77,5 +77,5 @@ func Wanting(ctx context.Context, err error) error {
 
 // UnreadableHint returns the next step for objects that the store has and does not return.
 func UnreadableHint() hint.Text {
-	return hint.Parse(store.HintFor(&store.Error{Kind: store.Unreadable}))
+	return store.HintFor(&store.Error{Kind: store.Unreadable})
 }

@@ -48,8 +48,8 @@ func TestParseRecipients(t *testing.T) {
 				return
 			}
 			if err == nil || !strings.Contains(err.Error(), c.want) || fail.ExitCode(err) != fail.Usage ||
-				fail.HintOf(err) == "" {
-				t.Fatalf("%v (code %d, hint %q), want %q", err, fail.ExitCode(err), fail.HintOf(err), c.want)
+				fail.AdviceOf(err).IsZero() {
+				t.Fatalf("%v (code %d, hint %q), want %q", err, fail.ExitCode(err), fail.AdviceOf(err).String(), c.want)
 			}
 			noSecret(t, err, x.String(), pq.String())
 		})
@@ -59,7 +59,7 @@ func TestParseRecipients(t *testing.T) {
 // noSecret checks that neither the error nor its hint has a part of a secret key.
 func noSecret(t *testing.T, err error, secrets ...string) {
 	t.Helper()
-	text := strings.ToUpper(err.Error() + fail.HintOf(err))
+	text := strings.ToUpper(err.Error() + fail.AdviceOf(err).String())
 	for _, s := range secrets {
 		for at := len("AGE-SECRET-KEY-PQ-1"); at+8 < len(s); at += 4 {
 			if strings.Contains(text, s[at:at+8]) {
@@ -92,9 +92,9 @@ func TestLoadIdentities(t *testing.T) {
 	for _, mode := range []os.FileMode{0o640, 0o604, 0o620, 0o644, 0o777} {
 		path := file(t, good, mode)
 		_, err := LoadIdentities(path)
-		if fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) != "chmod 600 "+path {
+		if fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).String() != "chmod 600 "+path {
 			t.Errorf("mode %o: %v (code %d, hint %q), want it refused", mode, err, fail.ExitCode(err),
-				fail.HintOf(err))
+				fail.AdviceOf(err).String())
 		}
 	}
 	for name, text := range map[string]string{
@@ -104,8 +104,8 @@ func TestLoadIdentities(t *testing.T) {
 		"encrypted":     "age-encryption.org/v1\n-> scrypt", "long": strings.Repeat("#", identityFileMax+1),
 	} {
 		_, err := LoadIdentities(file(t, text, 0o600))
-		if err == nil || fail.HintOf(err) == "" {
-			t.Errorf("%s: %v (hint %q), want an error with a hint", name, err, fail.HintOf(err))
+		if err == nil || fail.AdviceOf(err).IsZero() {
+			t.Errorf("%s: %v (hint %q), want an error with a hint", name, err, fail.AdviceOf(err).String())
 			continue
 		}
 		noSecret(t, err, x.String(), pq.String())
@@ -142,8 +142,8 @@ func TestNoIdentity(t *testing.T) {
 		err := Decode(t.Context(), s.Object("k"), s.ContentSize, fetchFrom(stored), nil,
 			DecodeOptions{Identities: ids})
 		if !errors.Is(err, ErrNoIdentity) || errors.Is(err, ErrDamaged) ||
-			!strings.Contains(err.Error(), x.Recipient().String()) || fail.HintOf(err) == "" {
-			t.Errorf("%s: %v (hint %q)", name, err, fail.HintOf(err))
+			!strings.Contains(err.Error(), x.Recipient().String()) || fail.AdviceOf(err).IsZero() {
+			t.Errorf("%s: %v (hint %q)", name, err, fail.AdviceOf(err).String())
 		}
 		if ids != nil && !strings.Contains(err.Error(), "none of the identities given matches") {
 			t.Errorf("%s: %v does not say that none matches", name, err)

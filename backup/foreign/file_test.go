@@ -208,7 +208,8 @@ func (r *rig) testRefusals(t *testing.T) {
 		{"xz -T1 --lzma2=dict=192M,mf=hc3 <$S >f", "", fail.Usage, "128 MiB"},
 	} {
 		_, err := r.open(t, r.make(t, c.script)+c.entry, AcceptReopened)
-		if fail.ExitCode(err) != c.code || !strings.Contains(err.Error(), c.says) || fail.HintOf(err) == "" ||
+		if fail.ExitCode(err) != c.code || !strings.Contains(err.Error(), c.says) ||
+			fail.AdviceOf(err).IsZero() ||
 			strings.Contains(err.Error(), "steward-scratch") {
 			t.Errorf("%s: exit %d, %v; want %d, %q and a hint", c.script, fail.ExitCode(err), err, c.code, c.says)
 		}
@@ -256,7 +257,7 @@ func (r *rig) testHashes(t *testing.T) {
 	} {
 		name := r.make(t, script)
 		_, err := r.open(t, name, needs-1)
-		if !strings.Contains(fail.HintOf(err), "--skip-hash-check") ||
+		if !strings.Contains(fail.AdviceOf(err).String(), "--skip-hash-check") ||
 			strings.Contains(script, "hashkv") != strings.Contains(err.Error(), "hashkv") {
 			t.Errorf("%s: got %v", script, err)
 		}

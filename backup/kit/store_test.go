@@ -264,8 +264,8 @@ func TestChoose(t *testing.T) {
 		p := repotest.NewHost(t, "here").Policy(m1)
 		revoke(p.Ring)
 		_, err := open(t, st, p).Choose(t.Context(), "m1", "")
-		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--id "+string(good.ID)) {
-			t.Errorf("%s: %v; %s", name, err, fail.HintOf(err))
+		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "--id "+string(good.ID)) {
+			t.Errorf("%s: %v; %s", name, err, fail.AdviceOf(err).String())
 		}
 		if _, err := open(t, st, p).Choose(t.Context(), "m1", good.ID); err != nil {
 			t.Errorf("%s: the answer: %v", name, err)

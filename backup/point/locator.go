@@ -140,7 +140,7 @@ func (l *locator) newest(ctx context.Context) (*Located, error) {
 	if why := l.bad[newest.ID]; why != nil {
 		advice := chooseAnother(newest.ID)
 		if errors.Is(why, store.Unreadable) {
-			advice = hint.Parse(store.HintFor(why))
+			advice = store.HintFor(why)
 		}
 		if ok && w.To >= newest.Revision {
 			advice = hint.F("--to-revision %d starts from an older snapshot, with its users and alarms",

@@ -69,7 +69,7 @@ func (r *refusals) sift(c *repo.Catalog) (usable *repo.Catalog, notes []string, 
 		if passed(e) {
 			why, n := r.why[e.Manifest.Key], len(c.Entries)-len(considered.Entries)
 			notes = append(notes, fmt.Sprintf("%s ignored, the newest because %v; %s",
-				term.Counted(n, "backup", "backups"), why, fail.HintOf(why)))
+				term.Counted(n, "backup", "backups"), why, fail.AdviceOf(why)))
 			break
 		}
 	}

@@ -1,7 +1,6 @@
 package point
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +111,7 @@ func (t *tail) judgeLoss(out *Located) error {
 			return fail.New(fail.Wanting,
 				fmt.Errorf("revisions after %d are unreadable: %w", out.Revision, t.bad[s.Key]),
 				hint.F("to continue without them, add --to-revision %d; or %s", out.Revision,
-					hint.Parse(cmp.Or(store.HintFor(t.bad[s.Key]), "upgrade steward"))))
+					store.HintFor(t.bad[s.Key]).Or(hint.Plain("upgrade steward"))))
 		}
 		if s.Last > out.Revision {
 			return fail.New(fail.Wanting,

@@ -115,7 +115,7 @@ func checkBreaks(ctx context.Context, r *repo.Repo, breaks []timeline.Break, p P
 		choices = append(choices, newChoice("after the break", b.After, p))
 	}
 	return fail.Refused(&UndecidedError{Cause: breaks[0].Cause, Choices: choices},
-		hint.F("if the new history is intended, accept it with `%s`", hint.Parse(timeline.AcceptCommand)))
+		hint.F("if the new history is intended, accept it with `%s`", timeline.AcceptCommand))
 }
 
 // checkRecorded fails if another timeline was recorded after the default one was last seen. That happens

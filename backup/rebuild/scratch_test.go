@@ -39,7 +39,7 @@ func TestScratch(t *testing.T) {
 	if names, err := filepath.Glob(filepath.Join(dir, "*")); err != nil || len(names) != 1 {
 		t.Errorf("left: %v, %v", names, err)
 	}
-	if s, err := NewScratchDir(dir, 1<<60); s != nil || err == nil || fail.HintOf(err) == "" {
+	if s, err := NewScratchDir(dir, 1<<60); s != nil || err == nil || fail.AdviceOf(err).IsZero() {
 		t.Errorf("an exabyte: %v, %v", s, err)
 	}
 }

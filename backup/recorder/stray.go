@@ -144,6 +144,6 @@ func (r *Recorder) recordTurn(mine context.Context) (again bool, err error) {
 // standAside lets a stray etcd wait, without a lease.
 func (r *Recorder) standAside(ctx context.Context, why error) {
 	r.update(func(s *Status) { s.State, s.Problem = Standby, why.Error() })
-	r.o.Log.Error("changes not recorded", "error", why, "hint", fail.HintOf(why))
+	r.o.Log.Error("changes not recorded", "error", why, "hint", fail.AdviceOf(why))
 	_ = wait.Sleep(ctx, r.o.TurnTTL)
 }

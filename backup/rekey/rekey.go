@@ -57,7 +57,7 @@ type Result struct {
 	// Problems are the other objects that To lacks.
 	Problems []verify.Damage `json:"problems"`
 	// Hint helps with one of the problems.
-	Hint string `json:"-"`
+	Hint hint.Text `json:"-"`
 	// Authority reports that From has the key of a CA, which is not rekeyed.
 	Authority bool `json:"authority_left"`
 }
@@ -207,7 +207,7 @@ func (r *run) record(ctx context.Context, count *Count, key string, o outcome, e
 		at, _ := slices.BinarySearchFunc(r.result.Problems, key, byKey)
 		r.result.Problems = slices.Insert(r.result.Problems, at,
 			verify.Damage{Key: key, Problem: err.Error()})
-		r.result.Hint = cmp.Or(r.result.Hint, fail.HintOf(err))
+		r.result.Hint = r.result.Hint.Or(fail.AdviceOf(err))
 	case o.bytes == 0:
 		count.Skipped++
 	default:

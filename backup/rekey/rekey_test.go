@@ -176,7 +176,7 @@ func TestNeverMixed(t *testing.T) {
 
 	o := r.options(to)
 	o.Identities = []age.Identity{r.fresh}
-	if out := must(Run(ctx, o)); len(out.Problems) != 3 || !strings.Contains(out.Hint, "--identity") {
+	if out := must(Run(ctx, o)); len(out.Problems) != 3 || !strings.Contains(out.Hint.String(), "--identity") {
 		t.Errorf("the wrong identity: %+v", out)
 	}
 	_, err = copyTo(to)

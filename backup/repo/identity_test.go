@@ -62,7 +62,7 @@ func refusedAdmit(t *testing.T, r *Repo, id object.ClusterID) {
 		!strings.Contains(err.Error(), id.String()) {
 		t.Fatalf("Admit: %v (code %d), want it refused with both cluster IDs", err, fail.ExitCode(err))
 	}
-	if hint := fail.HintOf(err); !strings.Contains(hint, "--cluster") || !strings.Contains(hint, "--adopt") {
+	if hint := fail.AdviceOf(err).String(); !strings.Contains(hint, "--cluster") || !strings.Contains(hint, "--adopt") {
 		t.Fatalf("hint %q names no way out", hint)
 	}
 }
@@ -202,9 +202,9 @@ func TestOpenRefuses(t *testing.T) {
 			st, _ := repotest.FileStore(t)
 			repotest.PutRaw(t, st, "main/repository.json", c.doc)
 			_, err := Open(t.Context(), st, "main")
-			if fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" ||
+			if fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() ||
 				!strings.Contains(err.Error(), c.text) || c.is != nil && !errors.Is(err, c.is) {
-				t.Fatalf("Open: %v (code %d, hint %q)", err, fail.ExitCode(err), fail.HintOf(err))
+				t.Fatalf("Open: %v (code %d, hint %q)", err, fail.ExitCode(err), fail.AdviceOf(err).String())
 			}
 			salvage, err := OpenLater(st, "main")
 			if err != nil {

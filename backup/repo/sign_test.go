@@ -58,9 +58,9 @@ func TestForgedManifest(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if want != trust.Trusted && (!errors.Is(err, trust.ErrUntrusted) ||
-			fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "") {
+			fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero()) {
 			t.Errorf("%s: %v (exit %d, hint %q), want a refusal with a hint", what, err,
-				fail.ExitCode(err), fail.HintOf(err))
+				fail.ExitCode(err), fail.AdviceOf(err).String())
 		}
 	}
 

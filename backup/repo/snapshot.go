@@ -11,7 +11,6 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 )
 
 // ErrNoData means that a manifest has no data object: the backup is lost.
@@ -100,7 +99,7 @@ func explainUnsigned(ctx context.Context, docs *object.Documents, e Entry, doc [
 	}
 	err := fmt.Errorf("%w; %w", wrong, refusal)
 	if v.State == trust.Unread { // no override helps
-		return fail.New(fail.Wanting, err, hint.Parse(store.HintFor(wrong)))
+		return fail.New(fail.Wanting, err, store.HintFor(wrong))
 	}
 	return err
 }

@@ -208,7 +208,7 @@ func TestOddSizes(t *testing.T) {
 		})
 		s, err := Stream(t.Context(), c, m, SpoolOptions{Dir: t.TempDir()})
 		if err != nil {
-			t.Fatalf("messages of %d bytes: %v (hint %q)", n, err, fail.HintOf(err))
+			t.Fatalf("messages of %d bytes: %v (hint %q)", n, err, fail.AdviceOf(err).String())
 		}
 		want := append(bytes.Clone(db), sum[:]...)
 		if got := content(t, s); !bytes.Equal(got, want) {

@@ -122,8 +122,8 @@ func wantError(t *testing.T, err error, words string, hint string) {
 		t.Errorf("got %q, want an error with %q", err, words)
 	case strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), "rpc error"):
 		t.Errorf("got %q, want one sentence for people", err)
-	case !strings.Contains(fail.HintOf(err), hint) || fail.HintOf(err) == "":
-		t.Errorf("%q has the hint %q, want one with %q", err, fail.HintOf(err), hint)
+	case !strings.Contains(fail.AdviceOf(err).String(), hint) || fail.AdviceOf(err).IsZero():
+		t.Errorf("%q has the hint %q, want one with %q", err, fail.AdviceOf(err).String(), hint)
 	}
 }
 

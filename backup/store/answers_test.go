@@ -84,7 +84,7 @@ func TestWhoAnswers(t *testing.T) {
 					strings.Contains(err.Error(), "hunter2") {
 					t.Errorf("%s: got %v, want the kind %q with %q", op, err, c.kind, c.text)
 				}
-				if !strings.Contains(store.HintFor(err), c.hint) {
+				if !strings.Contains(store.HintFor(err).String(), c.hint) {
 					t.Errorf("%s: hint %q, want %q in it", op, store.HintFor(err), c.hint)
 				}
 				if strings.Contains(fmt.Sprint(err), "attempts") {
@@ -193,7 +193,7 @@ func TestSettingsThatNeverWork(t *testing.T) {
 	plain.S3.Endpoint, plain.S3.CAFile = strings.Replace(s3.Endpoint, "https:", "http:", 1), ""
 	err := list(plain)
 	wantKind(t, err, store.Invalid, "speaks TLS")
-	if strings.Contains(err.Error(), "attempts") || !strings.Contains(store.HintFor(err), "https://") {
+	if strings.Contains(err.Error(), "attempts") || !strings.Contains(store.HintFor(err).String(), "https://") {
 		t.Errorf("http:// to TLS: %v, hint %q", err, store.HintFor(err))
 	}
 	for _, name := range []string{"AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"} {
@@ -201,7 +201,7 @@ func TestSettingsThatNeverWork(t *testing.T) {
 			t.Setenv(name, "true")
 			err := list(s3.StoreConfig())
 			wantKind(t, err, store.Invalid, "endpoint")
-			if strings.Contains(err.Error(), "attempts") || !strings.Contains(store.HintFor(err), "AWS_") {
+			if strings.Contains(err.Error(), "attempts") || !strings.Contains(store.HintFor(err).String(), "AWS_") {
 				t.Errorf("%v, hint %q", err, store.HintFor(err))
 			}
 		})
@@ -257,7 +257,7 @@ func TestNoKeysAnywhere(t *testing.T) {
 	_, err = s.Head(t.Context(), "x")
 	took := time.Since(began)
 	wantKind(t, err, store.BadCredentials, "no S3 keys found", "AWS_ACCESS_KEY_ID", none, "EC2")
-	if len(err.Error()) > 300 || !strings.Contains(store.HintFor(err), "s3.access_key_id_file") {
+	if len(err.Error()) > 300 || !strings.Contains(store.HintFor(err).String(), "s3.access_key_id_file") {
 		t.Errorf("%v, hint %q", err, store.HintFor(err))
 	}
 	if most := lab.Busy(10 * time.Second); took > most { // usually 2.4 s; the SDK's own provider needs 51 s

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -13,6 +12,8 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
+
+	"etcd-steward/internal/hint"
 )
 
 // azureSkewMax is how far the date of a request with an account key may be from Azure's clock.
@@ -37,13 +38,13 @@ var azureKinds = map[string]Kind{
 }
 
 // azureHint returns the hint for a kind whose usual one is about S3; "" for the others.
-func azureHint(kind Kind) string {
+func azureHint(kind Kind) hint.Text {
 	id, ok := map[Kind]hintID{
 		Denied: hintAzureDenied, NoBucket: hintAzureContainer, Locked: hintAzureLocked,
 		Unreadable: hintAzureArchived, Unavailable: hintAzureBusy, Invalid: hintAzureInvalid,
 	}[kind]
 	if !ok {
-		return ""
+		return hint.Text{}
 	}
 	return id.text()
 }
@@ -87,7 +88,7 @@ func (l *azureLogin) examine(ctx context.Context, err error) (f failure) {
 	default: // the answer cannot be decoded: it may have been cut off
 		f = failure{kind: Unavailable, transient: true, err: err}
 	}
-	if f.hint = cmp.Or(f.hint, azureHint(f.kind)); f.kind == BadCredentials && (strange || l.settings.Identity == "") {
+	if f.hint = f.hint.Or(azureHint(f.kind)); f.kind == BadCredentials && (strange || l.settings.Identity == "") {
 		f.hint = l.hint()
 	} else if f.kind == BadCredentials { // the identity has a token, which this account does not take
 		f.hint = hintAzureDenied.text()

@@ -20,7 +20,7 @@ func wantAzureFailure(t *testing.T, err error, kind store.Kind, text, hint strin
 	t.Helper()
 	wantKind(t, err, kind, text)
 	all := fmt.Sprintf("%v; %s", err, store.HintFor(err))
-	if !strings.Contains(store.HintFor(err), hint) || strings.Contains(all, "\n") {
+	if !strings.Contains(store.HintFor(err).String(), hint) || strings.Contains(all, "\n") {
 		t.Errorf("got %q, want one line and the hint %q", all, hint)
 	}
 	for _, word := range []string{mockSignature, mockKey, "s3.", "S3", "bucket,", "AWS"} {

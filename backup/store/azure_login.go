@@ -15,6 +15,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 )
 
@@ -159,7 +160,7 @@ func (l *azureLogin) renew(_ context.Context, f failure) bool {
 }
 
 // hint is the next step after the login has failed.
-func (l *azureLogin) hint() string {
+func (l *azureLogin) hint() hint.Text {
 	switch l.settings.Identity {
 	case AzureWorkloadIdentity:
 		return hintAzureWorkload.text()

@@ -103,7 +103,7 @@ func TestBadDays(t *testing.T) {
 					t.Errorf("%s: got %v, want the kind %q with %q", op, err, c.kind, c.text)
 					continue
 				}
-				if store.HintFor(err) == "" {
+				if store.HintFor(err).IsZero() {
 					t.Errorf("%s: no hint", op)
 				}
 				if strings.Contains(err.Error(), s3.Secret) ||

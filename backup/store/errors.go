@@ -71,7 +71,7 @@ type Error struct {
 	Kind Kind
 	Err  error // the cause, from the SDK or the file system
 	// Hint is a more specific next step than the kind's; see HintFor.
-	Hint string
+	Hint hint.Text
 	// whole is set if Err can be understood without the kind.
 	whole bool
 }
@@ -240,18 +240,18 @@ var hints = map[hintID]string{
 }
 
 // text returns the hint with its values, which are quoted in a command.
-func (id hintID) text(values ...any) string { return hint.F(hints[id], values...).String() }
+func (id hintID) text(values ...any) hint.Text { return hint.F(hints[id], values...) }
 
-// HintFor returns the next step for a user whose command failed with err; "" if err does not come from a
-// store, or needs none. It is never part of an error's text.
-func HintFor(err error) string {
+// HintFor returns the next step for a user whose command failed with err; none if err does not come from
+// a store, or needs none. It is never part of an error's text.
+func HintFor(err error) hint.Text {
 	e, ok := errors.AsType[*Error](err)
 	switch {
 	case !ok:
-		return ""
+		return hint.Text{}
 	case e.Kind == SourceFailed && KindOf(e.Err) != "":
 		return HintFor(e.Err) // an object that is copied from another store
-	case e.Hint != "":
+	case !e.Hint.IsZero():
 		return e.Hint
 	case e.Kind == Interrupted && errors.Is(err, context.DeadlineExceeded):
 		return hintSlow.text()

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -190,26 +191,26 @@ func (r *fileReader) Close() error { return r.f.Close() }
 
 // fail returns the Error for an error of the file system.
 func (s *fileStore) fail(op, key string, err error) error {
-	kind, hint := Unavailable, hintDisk.text()
+	kind, advice := Unavailable, hintDisk.text()
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		kind, hint = Exists, ""
+		kind, advice = Exists, hint.Text{}
 	case errors.Is(err, atomicfile.ErrLostWrites):
-		hint = hintLostWrites.text(s.root)
+		advice = hintLostWrites.text(s.root)
 	case errors.Is(err, syscall.EROFS):
-		kind, hint = Denied, hintReadOnly.text(s.root)
+		kind, advice = Denied, hintReadOnly.text(s.root)
 	case errors.Is(err, fs.ErrPermission):
-		kind, hint = Denied, hintOwner.text(s.path(key))
+		kind, advice = Denied, hintOwner.text(s.path(key))
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		kind, hint = NoSpace, ""
+		kind, advice = NoSpace, hint.Text{}
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-		kind, hint = Invalid, hintObstacle.text(s.path(key))
+		kind, advice = Invalid, hintObstacle.text(s.path(key))
 	case errors.Is(err, syscall.ENAMETOOLONG):
-		kind, hint = Invalid, ""
+		kind, advice = Invalid, hint.Text{}
 	}
 	// The kind stays: after Unsupported, callers would go on without their locks.
 	if errors.Is(err, atomicfile.ErrNoLinks) || errors.Is(err, errNoLocks) {
-		hint = hintFileSystem.text(s.root)
+		advice = hintFileSystem.text(s.root)
 	}
-	return &Error{Op: op, Key: key, Kind: kind, Err: err, Hint: hint}
+	return &Error{Op: op, Key: key, Kind: kind, Err: err, Hint: advice}
 }

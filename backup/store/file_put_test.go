@@ -47,7 +47,7 @@ func TestPutReadsBack(t *testing.T) {
 		src := io.MultiReader(bytes.NewReader(make([]byte, size)), overwriter(root))
 		_, err := s.Put(t.Context(), "a", Source{Reader: src, Size: Unknown}, PutOptions{})
 		if !errors.Is(err, atomicfile.ErrLostWrites) || KindOf(err) != Unavailable ||
-			!strings.HasSuffix(HintFor(err), "findmnt -T "+term.ShellWord(root)) {
+			!strings.HasSuffix(HintFor(err).String(), "findmnt -T "+term.ShellWord(root)) {
 			t.Errorf("%d bytes: got %v with the hint %q, want lost writes", size, err, HintFor(err))
 		}
 		if _, err := s.Head(t.Context(), "a"); !errors.Is(err, NotFound) {

@@ -77,7 +77,7 @@ func TestRegionOfRefusal(t *testing.T) {
 		}
 		cfg.S3.Region = "eu-west-1"
 		_, err = open(t, cfg).Head(t.Context(), "a")
-		if hint := store.HintFor(err); !strings.HasSuffix(hint, "to garage") {
+		if hint := store.HintFor(err); !strings.HasSuffix(hint.String(), "to garage") {
 			t.Errorf("with a configured region: %v; hint: %s", err, hint)
 		}
 	}

@@ -111,15 +111,15 @@ func TestLocalDiskFails(t *testing.T) {
 			&Error{Op: "delete", Kind: NoSpace}, NoSpace,
 			"raise the store's quota; it has no room even for a deletion",
 		},
-		{files.fail("put", "a", atomicfile.ErrNoLinks), Unavailable, hintFileSystem.text(files.root)},
-		{files.fail("put", "a", explainLock(syscall.ENOLCK)), Unavailable, hintFileSystem.text(files.root)},
+		{files.fail("put", "a", atomicfile.ErrNoLinks), Unavailable, hintFileSystem.text(files.root).String()},
+		{files.fail("put", "a", explainLock(syscall.ENOLCK)), Unavailable, hintFileSystem.text(files.root).String()},
 		// An object is copied from another store, which fails.
 		{
 			&Error{Kind: SourceFailed, Err: &Error{Op: "get", Kind: Denied}}, SourceFailed,
-			hintID(Denied).text(),
+			hintID(Denied).text().String(),
 		},
 	} {
-		if KindOf(c.err) != c.kind || HintFor(c.err) != c.hint {
+		if KindOf(c.err) != c.kind || HintFor(c.err).String() != c.hint {
 			t.Errorf("%v: hint %q, want %q", c.err, HintFor(c.err), c.hint)
 		}
 	}
@@ -128,7 +128,7 @@ func TestLocalDiskFails(t *testing.T) {
 func TestHintQuotesPath(t *testing.T) {
 	dir := t.TempDir() + "/my $(touch ran)"
 	_, err := openFile(dir, RateLimits{})
-	if got, want := HintFor(err), "mkdir -p -m 0700 '"+dir+"'"; !strings.HasSuffix(got, want) {
+	if got, want := HintFor(err), "mkdir -p -m 0700 '"+dir+"'"; !strings.HasSuffix(got.String(), want) {
 		t.Errorf("%v: hint %q, want it to end with %q", err, got, want)
 	}
 }

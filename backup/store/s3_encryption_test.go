@@ -38,7 +38,7 @@ func TestKMSRefusals(t *testing.T) {
 		wantKind(t, err, c.get, c.code)
 		_, err = s.Put(t.Context(), "a", src([]byte("x")), store.PutOptions{})
 		wantKind(t, err, c.put, c.code)
-		if hint := store.HintFor(err); strings.Contains(hint, "KMS key") != (c.put == store.Denied) {
+		if hint := store.HintFor(err); strings.Contains(hint.String(), "KMS key") != (c.put == store.Denied) {
 			t.Errorf("%s: hint %q", c.code, hint)
 		}
 	}

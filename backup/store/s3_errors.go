@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
@@ -322,7 +323,7 @@ type failure struct {
 	refused   bool // the server has certainly not executed it
 	corrected bool // the next attempt is signed for the region that the server has named
 	err       error
-	hint      string // see Error
+	hint      hint.Text // see Error
 }
 
 // mayBeDone reports whether the request may have been executed, as after a lost response.

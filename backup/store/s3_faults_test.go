@@ -72,7 +72,7 @@ func wantKind(t *testing.T, err error, want store.Kind, texts ...string) {
 			t.Errorf("got %q, want %q in it", err, text)
 		}
 	}
-	if want != store.Interrupted && store.HintFor(err) == "" {
+	if want != store.Interrupted && store.HintFor(err).IsZero() {
 		t.Errorf("no hint for %v", err)
 	}
 }
@@ -385,7 +385,7 @@ func TestStalledServer(t *testing.T) {
 	defer cancel()
 	_, err = s.Head(ctx, "a")
 	wantKind(t, err, store.Interrupted)
-	if !errors.Is(err, context.DeadlineExceeded) || store.HintFor(err) == "" {
+	if !errors.Is(err, context.DeadlineExceeded) || store.HintFor(err).IsZero() {
 		t.Errorf("got %v with hint %q, want a deadline", err, store.HintFor(err))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // AcceptCommand accepts the history of the cluster that it backs up.
-const AcceptCommand = "steward backup create --adopt"
+var AcceptCommand = hint.F("{steward backup create --adopt}")
 
 // ErrForeignFile marks the refusal to import a file that may be of another cluster.
 var ErrForeignFile = errors.New("the file may be of another cluster")

@@ -77,7 +77,8 @@ func TestInventoryUntrusted(t *testing.T) {
 		t.Errorf("without trusted backups: %v", err)
 	}
 	own := s.backUp(a1, 50, 2)
-	if advice := fail.HintOf(must(s.take().Default(ctx)).Problem); !strings.Contains(advice, string(own.ID)) {
+	advice := fail.AdviceOf(must(s.take().Default(ctx)).Problem).String()
+	if !strings.Contains(advice, string(own.ID)) {
 		t.Errorf("the hint %q lacks %s", advice, own.ID)
 	}
 	if ignored := s.repo.Documents().Ignored(); len(ignored) > 0 {

@@ -116,7 +116,7 @@ var backupAdvice = []adviceCase{
 	{"a store that is not there", []health.Kind{"backup-store"}, func(t *testing.T, f *follower) {
 		f.start(lab.EtcdOptions{})
 		f.store = "file://" + f.path("elsewhere")
-		_, command, _ := strings.Cut(f.finds("backup-store").Next, "or create it: ")
+		_, command, _ := strings.Cut(f.finds("backup-store").Next.String(), "or create it: ")
 		f.must(command)
 		f.met["backup-store"] = true
 		f.follow()
@@ -157,7 +157,7 @@ func adviseJob(t *testing.T, f *follower) {
 		t.Fatal(err)
 	}
 	found := f.finds("job-failing")
-	f.obey(found, found.Commands[0])
+	f.obey(found, found.Commands[0].String())
 	d.Failing = nil
 	if err := f.repo().Marks().PutDaemon(t.Context(), d); err != nil {
 		t.Fatal(err)

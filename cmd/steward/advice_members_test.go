@@ -127,7 +127,7 @@ var memberAdvice = []adviceCase{
 			f.start(lab.EtcdOptions{Members: 3})
 			f.AddLearner(t)
 			command := f.finds("learner").Commands[0]
-			f.must(command, "--yes")
+			f.must(command.String(), "--yes")
 			f.met["learner"] = true
 			f.follow()
 		},
@@ -186,7 +186,7 @@ func adviseFirstStart(t *testing.T, f *follower) {
 		t.Fatal(err)
 	}
 	f.advises(health.QuorumLost, "--name=m1 --initial-cluster-state=existing")
-	_, flags, _ := strings.Cut(f.finds(health.QuorumLost).Next, "--initial-cluster=")
+	_, flags, _ := strings.Cut(f.finds(health.QuorumLost).Next.String(), "--initial-cluster=")
 	initial, _, found := strings.Cut(flags, ")")
 	if !found {
 		t.Fatalf("the advice lacks the command that starts it: %s", flags)
@@ -201,7 +201,7 @@ func (f *follower) alike(a, b health.Kind) {
 	f.t.Helper()
 	next := map[health.Kind]string{}
 	for _, found := range f.seen {
-		next[found.Kind] = found.Next
+		next[found.Kind] = found.Next.String()
 	}
 	if f.met[b] = next[a] != "" && next[a] == next[b]; !f.met[b] {
 		f.t.Errorf("%s advises %q, and %s %q", a, next[a], b, next[b])

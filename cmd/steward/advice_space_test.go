@@ -131,7 +131,7 @@ func adviseLargerQuota(t *testing.T, f *follower) {
 	for code, round := fail.OK, 0; code != fail.Wanting; round++ {
 		f.fillUp(fmt.Sprint("k", round, "-"))
 		command, hint := f.finds(health.AlarmNoSpace).Commands[0], ""
-		_, hint, code = f.run(command, "--yes")
+		_, hint, code = f.run(command.String(), "--yes")
 		full := code == fail.Wanting &&
 			strings.Contains(hint, "or raise --quota-backend-bytes of every member")
 		if !full && (code != fail.OK || round > 5) { // some free pages are only used in the next round

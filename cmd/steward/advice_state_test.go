@@ -33,7 +33,7 @@ var stateAdvice = []adviceCase{
 		if _, err := f.Client(t).Downgrade(t.Context(), clientv3.DowngradeEnable, "3.5"); err != nil {
 			t.Fatal(err)
 		}
-		_, command, _ := strings.Cut(f.finds("downgrade").Next, "etcdctl ")
+		_, command, _ := strings.Cut(f.finds("downgrade").Next.String(), "etcdctl ")
 		f.must(lab.Tool(t, "etcdctl") + " " + command)
 		f.met["downgrade"] = true
 		f.follow()

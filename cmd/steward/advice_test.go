@@ -164,7 +164,7 @@ func (f *follower) finds(k health.Kind) (found health.Finding) {
 // advises waits for a finding whose advice contains text. The test then follows it by hand.
 func (f *follower) advises(k health.Kind, text string) {
 	f.t.Helper()
-	if found := f.finds(k); !strings.Contains(found.Next, text) {
+	if found := f.finds(k); !strings.Contains(found.Next.String(), text) {
 		f.t.Fatalf("%s advises %q, want %q", k, found.Next, text)
 	}
 	f.met[k], f.seen = true, nil
@@ -185,11 +185,11 @@ func (f *follower) follow() (restore string) {
 				continue
 			}
 			for _, command := range finding.Commands {
-				if strings.HasPrefix(command, "steward restore ") && f.applies(finding.Next, command) {
-					restore, f.met[finding.Kind] = command, true
+				if strings.HasPrefix(command.String(), "steward restore ") && f.applies(finding.Next.String(), command.String()) {
+					restore, f.met[finding.Kind] = command.String(), true
 					return nil
 				}
-				if f.obey(finding, command) {
+				if f.obey(finding, command.String()) {
 					return fmt.Errorf("typed %q", command)
 				}
 			}
@@ -230,15 +230,15 @@ func (f *follower) rehearse(all []health.Finding) {
 		}
 		f.prepare(finding)
 		for _, command := range finding.Commands {
-			if strings.HasPrefix(command, "steward setup") {
+			if strings.HasPrefix(command.String(), "steward setup") {
 				continue // it would configure the host of this test
 			}
 			f.met[finding.Kind] = true
 			var flags []string
-			if f.changes(command) {
+			if f.changes(command.String()) {
 				flags = []string{"--dry-run"}
 			}
-			errs, code := f.insist(f.fill(finding, command), flags...)
+			errs, code := f.insist(f.fill(finding, command.String()), flags...)
 			if code == fail.Unsafe || code == fail.Usage {
 				f.t.Fatalf("%s advises %s: exit %d\n%s", finding.Kind, command, code, errs)
 			}
@@ -280,7 +280,7 @@ func (f *follower) fill(finding health.Finding, command string) string {
 func (f *follower) obey(finding health.Finding, command string) bool {
 	f.t.Helper()
 	key := string(finding.Kind) + finding.MemberID + command
-	if f.done[key] || !f.applies(finding.Next, command) {
+	if f.done[key] || !f.applies(finding.Next.String(), command) {
 		return false
 	}
 	f.done[key], f.met[finding.Kind] = true, true
@@ -325,7 +325,7 @@ func (f *follower) obey(finding health.Finding, command string) bool {
 // prepare configures a store if the advice is for a new machine, which the lab only simulates. The journeys
 // of integration/cli type it there.
 func (f *follower) prepare(finding health.Finding) {
-	if strings.Contains(finding.Next, "typed there: ") || strings.Contains(finding.Next, "on its machine or a new one") {
+	if strings.Contains(finding.Next.String(), "typed there: ") || strings.Contains(finding.Next.String(), "on its machine or a new one") {
 		f.store = "file://" + f.path("store")
 	}
 }

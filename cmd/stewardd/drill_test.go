@@ -19,7 +19,7 @@ func TestScheduledDrill(t *testing.T) {
 	master := settings{name: "m1", schedule: yearly, identity: true, listen: "127.0.0.1:1"}
 	master.more = drills + "}"
 	if err := daemon.Check(r.config(master)); fail.ExitCode(err) != fail.Unsafe ||
-		!strings.Contains(fail.HintOf(err), "allow_identity_on_master") {
+		!strings.Contains(fail.AdviceOf(err).String(), "allow_identity_on_master") {
 		t.Errorf("on a master: %v", err)
 	}
 	master.more = drills + ", allow_identity_on_master: true}"

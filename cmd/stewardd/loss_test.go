@@ -98,7 +98,7 @@ func TestLostKey(t *testing.T) {
 
 	s.startDaemon()
 	s.daemon.awaitMetric(time.Minute, "steward_health_findings", is(1), "kind=key-untrusted", "severity=warning")
-	s.pins += ", " + regexp.MustCompile(`".*"`).FindString(s.finding(3, "key-untrusted").Next)
+	s.pins += ", " + regexp.MustCompile(`".*"`).FindString(s.finding(3, "key-untrusted").Next.String())
 	s.steward(0, "health --timeout 1m")
 }
 

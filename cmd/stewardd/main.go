@@ -50,8 +50,8 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		_, _ = fmt.Fprintln(stderr, "stewardd: "+line)
 	}
-	if next := fail.HintOf(err); next != "" {
-		_, _ = fmt.Fprintln(stderr, "hint: "+next)
+	if next := fail.AdviceOf(err); !next.IsZero() {
+		_, _ = fmt.Fprintln(stderr, "hint:", next)
 	}
 	return fail.ExitCode(err)
 }

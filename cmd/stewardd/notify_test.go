@@ -166,7 +166,7 @@ func TestNotifyCommands(t *testing.T) {
 		}
 		var out bytes.Buffer
 		err := app(&out, &out).RunContext(t.Context(), []string{"stewardd", c.command, "--config", config})
-		got := fmt.Sprint(&out, err, fail.HintOf(err))
+		got := fmt.Sprint(&out, err, fail.AdviceOf(err).String())
 		if fail.ExitCode(err) != c.code || !strings.Contains(got, c.want) ||
 			strings.Contains(got, urlSecret) {
 			t.Errorf("%s with %s: exit code %d: %s", c.command, c.url, fail.ExitCode(err), got)

@@ -20,7 +20,7 @@ func TestStandby(t *testing.T) {
 	block := fmt.Sprintf("  standby: {dir: %s/standby", r.dir)
 	master := settings{name: "m1", schedule: yearly, identity: true, listen: "127.0.0.1:1", more: block + "}"}
 	if err := daemon.Check(r.config(master)); fail.ExitCode(err) != fail.Unsafe ||
-		!strings.Contains(fail.HintOf(err), "standby.allow_identity_on_master") {
+		!strings.Contains(fail.AdviceOf(err).String(), "standby.allow_identity_on_master") {
 		t.Errorf("on a master: %v", err)
 	}
 	master.more = block + ", allow_identity_on_master: true}"

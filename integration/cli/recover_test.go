@@ -31,7 +31,8 @@ func TestRecover(t *testing.T) {
 		t.Error("health names a second command")
 	}
 	wantShell(t, m1.Machine, 3, "steward member replace", "steward health -o wide")
-	wantShell(t, m1.Machine, 0, "", "steward health -o json | grep '\"next\": .*steward member replace'")
+	wantShell(t, m1.Machine, 0, "", "steward health -o json | grep '\"next\": \"steward recover'")
+	wantShell(t, m1.Machine, 0, "", "steward health -o json | grep '^ *\"steward member replace'")
 	lab.Eventually(t, time.Minute, "the page names the command", func() error {
 		page, err := m1.Get("http://127.0.0.1:7379/")
 		if err == nil && !strings.Contains(page, "steward recover") {

@@ -248,7 +248,7 @@ func drillTypeNext(r *rig, w *verifyWatch, s sight) {
 	r.t.Helper()
 	w.red(s)
 	f := w.result.Findings[slices.IndexFunc(w.result.Findings, s.matches)]
-	r.t.Log(describeFinding(f), r.mustSteward(append(strings.Fields(f.Next)[1:], "--yes")...))
+	r.t.Log(describeFinding(f), r.mustSteward(append(strings.Fields(f.Next.String())[1:], "--yes")...))
 }
 
 func drillDefinitionDeleted(t *testing.T, r *rig) {

@@ -86,7 +86,7 @@ func incidentsType(r *rig, w *verifyWatch, s sight) string {
 	w.await(s)
 	f := w.seen[slices.IndexFunc(w.seen, s.matches)]
 	r.t.Log(describeFinding(f))
-	words, err := exec.Command("sh", "-c", `printf '%s\n' `+f.Next).Output()
+	words, err := exec.Command("sh", "-c", `printf '%s\n' `+f.Next.String()).Output()
 	must(r.t, err)
 	args := strings.Split(strings.TrimSpace(string(words)), "\n")
 	if args[0] != "kubectl" {
@@ -235,7 +235,7 @@ func incidentsAccountKey(t *testing.T, r *rig, master repotest.Host) {
 	rejected := sight{"service-account-token", converge.Failed, converge.EncryptionKey, "secrets/token"}
 	w.await(rejected, sight{"service-account-key", converge.Failed, converge.EncryptionKey, "/openid/v1/jwks"})
 	f := w.seen[slices.IndexFunc(w.seen, rejected.matches)]
-	t.Log(describeFinding(f), r.mustSteward(strings.Fields(f.Next)[1:]...))
+	t.Log(describeFinding(f), r.mustSteward(strings.Fields(f.Next.String())[1:]...))
 	undo()
 	restart()
 	w.green(sight{"service-account-token", converge.OK, "", ""},

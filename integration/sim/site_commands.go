@@ -38,7 +38,7 @@ func outcomeOf(err error) lives.Outcome {
 	if err == nil {
 		return lives.Outcome{}
 	}
-	return lives.Outcome{Exit: int(fail.ExitCode(err)), Said: fmt.Sprint(err, "; ", fail.HintOf(err))}
+	return lives.Outcome{Exit: int(fail.ExitCode(err)), Said: fmt.Sprint(err, "; ", fail.AdviceOf(err).String())}
 }
 
 // defaultRetention is that of docs/reference/configuration.md.

@@ -107,7 +107,7 @@ func testErrors(t *testing.T, s store.Store) {
 	if !errors.As(err, &e) || e.Op != "get" || e.Key != "errors/b" {
 		t.Errorf("Get: got %v", err)
 	}
-	if store.KindOf(err) != store.NotFound || store.HintFor(err) == "" {
+	if store.KindOf(err) != store.NotFound || store.HintFor(err).IsZero() {
 		t.Errorf("got the kind %q and the hint %q", store.KindOf(err), store.HintFor(err))
 	}
 	if s.String() == "" {

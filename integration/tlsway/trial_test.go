@@ -64,15 +64,15 @@ func (o *ordeal) openTrial(kind, flags string) *trial {
 	if kind == rollout.RotateCA {
 		flags += " --ca new-ca --confirm trust --confirm certificates --confirm rollback"
 	}
-	tr.lines[0] = command + " --identity key.txt" + flags
+	tr.lines[0] = command.String() + " --identity key.txt" + flags
 	tr.startCommand(0)
 	first := &run{way: o.way, commands: tr.commands[:1]}
 	tr.code = first.awaitText(`asks for this code: (\S+)`)[1]
-	id := first.awaitText(command + ` (` + regexp.QuoteMeta(kind) + `-\S+)`)[1]
+	id := first.awaitText(command.String() + ` (` + regexp.QuoteMeta(kind) + `-\S+)`)[1]
 	shown := o.net.Machines[0].Must(o.t, "steward", "plan", "show", id, "-o", "json")
 	must(o.t, json.Unmarshal([]byte(shown), &tr.Plan))
 	for i := 1; i < len(tr.lines); i++ {
-		tr.lines[i] = command + " " + id
+		tr.lines[i] = command.String() + " " + id
 		tr.startCommand(i)
 	}
 	return tr

@@ -2,6 +2,7 @@ package conventions
 
 import (
 	"go/ast"
+	"go/types"
 	"regexp"
 	"slices"
 	"strings"
@@ -88,4 +89,21 @@ func contains(root ast.Node, is func(ast.Node) bool) (found bool) {
 		return !found
 	})
 	return found
+}
+
+// TestCommandsInBraces: a command in the prose of advice would be printed without the run's flags.
+func TestCommandsInBraces(t *testing.T) {
+	inProse := regexp.MustCompile(`(^"|[:;] )steward (backup|doctor|health|kube|member|plan|recover|restore|setup|tls)\b`)
+	hasCommand := func(n ast.Node) bool {
+		text, isLiteral := n.(*ast.BasicLit)
+		return isLiteral && inProse.MatchString(text.Value)
+	}
+	inspectProduct(t, func(_ string, n ast.Node) string {
+		call, isCall := n.(*ast.CallExpr)
+		makers := []string{"hint.Plain", "hint.F", "hint.List", "steps", "fail.New", "fail.Hint", "fail.Refused"}
+		if isCall && slices.Contains(makers, types.ExprString(call.Fun)) && contains(call, hasCommand) {
+			return "write the command in braces, with hint.F"
+		}
+		return ""
+	})
 }

@@ -63,9 +63,6 @@ func AdviceOf(err error) hint.Text {
 	}
 }
 
-// HintOf is AdviceOf as a string, to whose commands no flags can be added any more.
-func HintOf(err error) string { return AdviceOf(err).String() }
-
 // A Need is an input that a command lacks.
 type Need struct {
 	Problem string

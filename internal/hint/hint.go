@@ -3,7 +3,10 @@
 package hint
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strconv"
@@ -39,12 +42,12 @@ func (c Command) Is(names ...string) bool {
 // Text is advice: prose and commands. The zero value is no advice.
 type Text struct{ parts []part }
 
-// A part is a command if it has words, and prose otherwise.
+// A part is a command if it has words, and prose otherwise. Its fields are exported for [WithParts].
 type part struct {
-	prose   string
-	command Command
-	// isMachine marks the prose of [Step.Machine].
-	isMachine bool
+	Prose   string  `json:",omitzero"`
+	Command Command `json:",omitzero"`
+	// IsMachine marks the prose of [Step.Machine].
+	IsMachine bool `json:",omitzero"`
 }
 
 // Plain returns advice without commands. Braces and percent signs have no meaning in it.
@@ -52,7 +55,7 @@ func Plain(prose string) Text {
 	if prose == "" {
 		return Text{}
 	}
-	return Text{[]part{{prose: prose}}}
+	return Text{[]part{{Prose: prose}}}
 }
 
 // token matches a verb of package fmt, a brace, a space, or the text between them.
@@ -93,6 +96,14 @@ func F(format string, a ...any) Text {
 	return b.Text
 }
 
+// List returns the advice for each format of [F], for a table.
+func List(formats ...string) (all []Text) {
+	for _, format := range formats {
+		all = append(all, F(format, []any{}...))
+	}
+	return all
+}
+
 type builder struct {
 	Text
 	inCommand, inWord bool
@@ -100,10 +111,10 @@ type builder struct {
 
 func (b *builder) write(text string) {
 	if !b.inCommand {
-		b.parts = append(b.parts, part{prose: text})
+		b.parts = append(b.parts, part{Prose: text})
 		return
 	}
-	c := &b.parts[len(b.parts)-1].command
+	c := &b.parts[len(b.parts)-1].Command
 	if !b.inWord {
 		c.Words, b.inWord = append(c.Words, ""), true
 	}
@@ -115,7 +126,7 @@ func (b *builder) writeValue(verb string, value any) {
 	words, isList := value.([]string)
 	switch {
 	case b.inCommand && (isText || isList):
-		c := &b.parts[len(b.parts)-1].command
+		c := &b.parts[len(b.parts)-1].Command
 		for _, inner := range text.Commands() {
 			words, c.Elsewhere = append(words, inner.Words...), c.Elsewhere || inner.Elsewhere
 		}
@@ -131,7 +142,7 @@ func (b *builder) writeValue(verb string, value any) {
 func Join(sep string, texts ...Text) (all Text) {
 	for _, t := range texts {
 		if !t.IsZero() && !all.IsZero() {
-			all.parts = append(all.parts, part{prose: sep})
+			all.parts = append(all.parts, part{Prose: sep})
 		}
 		all.parts = append(all.parts, t.parts...)
 	}
@@ -140,6 +151,9 @@ func Join(sep string, texts ...Text) (all Text) {
 
 // IsZero reports whether there is no advice.
 func (t Text) IsZero() bool { return t.String() == "" }
+
+// Equal reports whether both print the same.
+func (t Text) Equal(other Text) bool { return t.String() == other.String() }
 
 // Or returns t, or other if t is empty.
 func (t Text) Or(other Text) Text {
@@ -153,19 +167,38 @@ func (t Text) Or(other Text) Text {
 func (t Text) String() string {
 	var out strings.Builder
 	for _, p := range t.parts {
-		out.WriteString(p.prose + p.command.String())
+		out.WriteString(p.Prose + p.Command.String())
 	}
 	return out.String()
 }
 
-// MarshalText makes advice a string in JSON and in logs.
+// MarshalText makes advice a string in JSON.
 func (t Text) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
+
+// LogValue makes advice a string for every handler of a log.
+func (t Text) LogValue() slog.Value { return slog.StringValue(t.String()) }
+
+// UnmarshalText keeps advice as it was stored. Its commands are then prose, and get no flags.
+func (t *Text) UnmarshalText(text []byte) error {
+	*t = Plain(string(text))
+	return nil
+}
+
+// WithParts makes JSON carry the commands of all advice word by word, for a reader that prints it later.
+var WithParts = json.JoinOptions(
+	json.WithMarshalers(json.MarshalToFunc(func(to *jsontext.Encoder, t Text) error {
+		return json.MarshalEncode(to, t.parts)
+	})),
+	json.WithUnmarshalers(json.UnmarshalFromFunc(func(from *jsontext.Decoder, t *Text) error {
+		return json.UnmarshalDecode(from, &t.parts)
+	})),
+)
 
 // Commands returns the commands in their order.
 func (t Text) Commands() (all []Command) {
 	for _, p := range t.parts {
-		if len(p.command.Words) > 0 {
-			all = append(all, p.command)
+		if len(p.Command.Words) > 0 {
+			all = append(all, p.Command)
 		}
 	}
 	return all
@@ -180,9 +213,9 @@ func (t Text) Has(names ...string) bool {
 func (t Text) Map(f func(Command) Command) Text {
 	parts := slices.Clone(t.parts)
 	for i, p := range parts {
-		if len(p.command.Words) > 0 {
-			p.command.Words = slices.Clone(p.command.Words)
-			parts[i].command = f(p.command)
+		if len(p.Command.Words) > 0 {
+			p.Command.Words = slices.Clone(p.Command.Words)
+			parts[i].Command = f(p.Command)
 		}
 	}
 	return Text{parts}
@@ -192,8 +225,8 @@ func (t Text) Map(f func(Command) Command) Text {
 func (t Text) Replace(f func(Command) (Text, bool)) (out Text) {
 	for _, p := range t.parts {
 		other, replaced := Text{}, false
-		if len(p.command.Words) > 0 {
-			other, replaced = f(p.command)
+		if len(p.Command.Words) > 0 {
+			other, replaced = f(p.Command)
 		}
 		if !replaced {
 			other = Text{[]part{p}}
@@ -206,4 +239,21 @@ func (t Text) Replace(f func(Command) (Text, bool)) (out Text) {
 // Elsewhere marks all commands as those of another machine.
 func (t Text) Elsewhere() Text {
 	return t.Map(func(c Command) Command { return Command{Words: c.Words, Elsewhere: true} })
+}
+
+// Here lets all commands get this machine's flags.
+func (t Text) Here() Text {
+	return t.Map(func(c Command) Command { return Command{Words: c.Words} })
+}
+
+// Reword returns the advice with what f makes of its prose, and of each word of its commands.
+func (t Text) Reword(f func(string) string) Text {
+	parts := t.merged()
+	for i, p := range parts {
+		parts[i].Prose, parts[i].Command.Words = f(p.Prose), nil
+		for _, word := range p.Command.Words {
+			parts[i].Command.Words = append(parts[i].Command.Words, f(word))
+		}
+	}
+	return Text{parts}
 }

@@ -1,7 +1,9 @@
 package hint
 
 import (
+	"encoding/json/v2"
 	"os/exec"
+	"reflect"
 	"testing"
 
 	"etcd-steward/internal/term"
@@ -52,5 +54,24 @@ func TestMap(t *testing.T) {
 	}
 	if len(text.Commands()[0].Words) != 2 {
 		t.Errorf("the original has become %s", text)
+	}
+}
+
+// TestJSON: stored advice is printed as received, and only WithParts keeps its commands.
+func TestJSON(t *testing.T) {
+	advice := Step{Machine: "on m1", Do: F("{steward plan run %s}", "a b").Elsewhere()}.Text()
+	for name, options := range map[string]json.Options{"text": json.DefaultOptionsV2(), "parts": WithParts} {
+		var got Text
+		encoded, err := json.Marshal(advice, options)
+		if err != nil || json.Unmarshal(encoded, &got, options) != nil || !got.Equal(advice) {
+			t.Fatalf("%s: %s is read as %q: %v", name, encoded, got, err)
+		}
+		want := Plain(advice.String())
+		if name == "parts" {
+			want = advice
+		}
+		if !reflect.DeepEqual(got.Steps(), want.Steps()) {
+			t.Errorf("%s: got %#v, want %#v", name, got.Steps(), want.Steps())
+		}
 	}
 }

@@ -46,11 +46,3 @@ func TestWhole(t *testing.T) {
 		}
 	}
 }
-
-func TestBehind(t *testing.T) {
-	for text, want := range map[string]string{"df -h": "df -h", "changed: steward health": "steward health"} {
-		if got := Behind(F("{df -h}"), text).Lines(); !slices.Equal(got, []string{want}) {
-			t.Errorf("behind %q is %q", text, got)
-		}
-	}
-}

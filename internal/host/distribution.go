@@ -50,7 +50,7 @@ type Distribution struct {
 	// Controller is nil unless it is k0s, and runs its own etcd.
 	Controller *Controller
 
-	native  map[Operation]string
+	native  map[Operation]hint.Text
 	feed    feed
 	rancher *rancher
 }
@@ -61,29 +61,22 @@ type feed struct {
 	prepare string // a step between the two commands
 }
 
-// NewestChange makes `steward backup export` select what a restore does by default. The argument "newest" would
-// leave out every change after the last snapshot.
-const NewestChange = "--to-revision newest"
-
 const exported = "/root/snapshot.db"
 
 // Native returns the distribution's own command for an operation.
-func (d *Distribution) Native(op Operation) string {
+func (d *Distribution) Native(op Operation) hint.Text {
 	if err := d.NoEtcd(); err != nil {
-		return err.Error() + "; " + fail.HintOf(err)
+		return hint.F("%v; %s", err, fail.AdviceOf(err))
 	}
-	if cmd, ok := d.native[op]; ok {
-		return cmd
-	}
-	return "see the documentation of " + d.Name
+	return d.native[op].Or(hint.F("see the documentation of %s", d.Name))
 }
 
 // Refuse returns an error (exit 4) if a distribution manages this machine's etcd. Its hint is the
 // distribution's own command.
-func (m *Machine) Refuse(op Operation) error { return m.refuseWith(op, NewestChange) }
+func (m *Machine) Refuse(op Operation) error { return m.refuseWith(op, ExportArgs(nil)) }
 
 // RefuseRestore is Refuse for the restore point that arguments of `steward backup export` select.
-func (m *Machine) RefuseRestore(point string) error { return m.refuseWith(Restore, point) }
+func (m *Machine) RefuseRestore(point []string) error { return m.refuseWith(Restore, point) }
 
 // RefuseFile is Refuse for the restore of a snapshot file.
 func (m *Machine) RefuseFile(file string) error {
@@ -94,14 +87,14 @@ func (m *Machine) RefuseFile(file string) error {
 	return fail.Hint(err, hint.Join("; ", m.Owner.RestoreSteps(file)...))
 }
 
-func (m *Machine) refuseWith(op Operation, point string) error {
+func (m *Machine) refuseWith(op Operation, point []string) error {
 	if m.Owner == nil {
 		return nil
 	}
 	if err := m.Owner.NoEtcd(); err != nil {
 		return fail.Refused(fmt.Errorf("cannot %s: %w", op, err), fail.AdviceOf(err))
 	}
-	advice := hint.Parse(m.Owner.Native(op))
+	advice := m.Owner.Native(op)
 	if op == Restore {
 		advice = hint.Join("; ", m.Owner.RestoreAdvice(point)...)
 	}
@@ -111,33 +104,31 @@ func (m *Machine) refuseWith(op Operation, point string) error {
 }
 
 // RestoreAdvice returns all steps that restore the point which arguments of `steward backup export` select.
-func (d *Distribution) RestoreAdvice(point string) []hint.Text {
-	identity := " --identity FILE"
-	if slices.Contains(strings.Fields(point), "--identity") {
-		identity = ""
+func (d *Distribution) RestoreAdvice(point []string) []hint.Text {
+	var identity []string
+	if !slices.Contains(point, "--identity") {
+		identity = []string{"--identity", "FILE"}
 	}
 	if d.Controller != nil {
-		if !strings.HasPrefix(point, "--") {
-			point = "--id " + point
+		if !strings.HasPrefix(point[0], "--") {
+			point = append([]string{"--id"}, point...)
 		}
-		restore := hint.Parse("steward restore data-dir " + point + identity).Commands()[0]
-		return d.Controller.RestoreSteps("this controller", restore.Words[3:])
+		return d.Controller.RestoreSteps("this controller", slices.Concat(point, identity))
 	}
-	export := hint.Parse(fmt.Sprintf("steward backup export %s --to %s%s --bump-revision auto",
-		point, d.feed.file, identity))
+	export := hint.F("{steward backup export %s --to %s %s --bump-revision auto}", point, d.feed.file, identity)
 	return append([]hint.Text{export}, d.RestoreSteps(d.feed.file)...)
 }
 
 // RestoreSteps returns how the distribution restores an exported snapshot, and how the backups then go on.
 func (d *Distribution) RestoreSteps(file string) []hint.Text {
 	if d.NoEtcd() != nil {
-		return []hint.Text{hint.Plain(d.Native(Restore))}
+		return []hint.Text{d.Native(Restore)}
 	}
 	if d.Controller != nil {
 		return d.Controller.RestoreSteps("this controller", []string{"--from-file", file})
 	}
 	steps := []hint.Text{hint.Plain(d.feed.prepare + "then: " +
-		strings.ReplaceAll(d.Native(Restore), "SNAPSHOT", term.ShellWord(file)))}
+		strings.ReplaceAll(d.Native(Restore).String(), "SNAPSHOT", term.ShellWord(file)))}
 	if d.rancher != nil {
 		steps = d.rancher.restoreSteps(file)
 	}
@@ -174,7 +165,7 @@ type mark struct {
 	unit          string
 	keep          []string
 	feed          feed
-	native        map[Operation]string
+	native        map[Operation]hint.Text
 	rancher       *rancher
 
 	dataDir    string
@@ -187,18 +178,18 @@ var marks = []mark{
 		files:   []string{"/system/state/config.yaml", "/usr/bin/machined", "/sbin/machined"},
 		release: "talos",
 		feed:    feed{file: "snapshot.db"},
-		native: map[Operation]string{
-			Add: "talosctl apply-config --insecure --nodes NEW --file controlplane.yaml: it joins by itself",
-			Remove: "talosctl etcd leave --nodes NODE, or of a dead one: " +
-				"talosctl etcd remove-member ID --nodes ALIVE",
-			Replace: "talosctl etcd remove-member ID --nodes ALIVE, " +
-				"then talosctl apply-config to the new machine",
-			Restore: "talosctl bootstrap --recover-from=SNAPSHOT --nodes ONE, with etcd's data wiped on " +
-				"all control plane nodes",
-			snapshot: "talosctl etcd snapshot FILE --nodes NODE",
-			defrag:   "talosctl etcd defrag --nodes NODE, one after another",
-			rotate:   "Talos issues etcd's certificates from cluster.etcd.ca: talosctl edit machineconfig --nodes NODE",
-			Other:    "talosctl edit machineconfig --nodes NODE (cluster.etcd)",
+		native: map[Operation]hint.Text{
+			Add: hint.Plain("talosctl apply-config --insecure --nodes NEW --file controlplane.yaml: it joins by itself"),
+			Remove: hint.Plain("talosctl etcd leave --nodes NODE, or of a dead one: " +
+				"talosctl etcd remove-member ID --nodes ALIVE"),
+			Replace: hint.Plain("talosctl etcd remove-member ID --nodes ALIVE, " +
+				"then talosctl apply-config to the new machine"),
+			Restore: hint.Plain("talosctl bootstrap --recover-from=SNAPSHOT --nodes ONE, with etcd's data wiped on " +
+				"all control plane nodes"),
+			snapshot: hint.Plain("talosctl etcd snapshot FILE --nodes NODE"),
+			defrag:   hint.Plain("talosctl etcd defrag --nodes NODE, one after another"),
+			rotate:   hint.Plain("Talos issues etcd's certificates from cluster.etcd.ca: talosctl edit machineconfig --nodes NODE"),
+			Other:    hint.Plain("talosctl edit machineconfig --nodes NODE (cluster.etcd)"),
 		},
 	},
 	{
@@ -210,17 +201,17 @@ var marks = []mark{
 			"/etc/kubernetes/manifests/etcd-pod.yaml",
 			"/etc/kubernetes/static-pod-resources/etcd-certs", "/usr/local/bin/cluster-restore.sh",
 		},
-		native: map[Operation]string{
-			Add: "add a control plane machine: cluster-etcd-operator adds its member by itself",
-			Remove: "oc rsh -n openshift-etcd etcd-NODE, then etcdctl member remove ID, as the " +
-				"documentation of unhealthy members says",
-			Replace: "follow \"Replacing an unhealthy etcd member\" in the documentation: etcdctl member " +
-				"remove, delete the member's secrets, a new machine",
-			Restore:  "/usr/local/bin/cluster-restore.sh /home/core/assets/backup, on one control plane host",
-			snapshot: "/usr/local/bin/cluster-backup.sh /home/core/assets/backup",
-			defrag:   "cluster-etcd-operator defragments by itself",
-			rotate:   "cluster-etcd-operator rotates certificates by itself",
-			Other:    "oc edit etcd cluster",
+		native: map[Operation]hint.Text{
+			Add: hint.Plain("add a control plane machine: cluster-etcd-operator adds its member by itself"),
+			Remove: hint.Plain("oc rsh -n openshift-etcd etcd-NODE, then etcdctl member remove ID, as the " +
+				"documentation of unhealthy members says"),
+			Replace: hint.Plain("follow \"Replacing an unhealthy etcd member\" in the documentation: etcdctl member " +
+				"remove, delete the member's secrets, a new machine"),
+			Restore:  hint.Plain("/usr/local/bin/cluster-restore.sh /home/core/assets/backup, on one control plane host"),
+			snapshot: hint.Plain("/usr/local/bin/cluster-backup.sh /home/core/assets/backup"),
+			defrag:   hint.Plain("cluster-etcd-operator defragments by itself"),
+			rotate:   hint.Plain("cluster-etcd-operator rotates certificates by itself"),
+			Other:    hint.Plain("oc edit etcd cluster"),
 		},
 	},
 }
@@ -230,13 +221,13 @@ var kops = mark{
 	name: "kOps (etcd-manager)",
 	feed: feed{exported, "gzip it, and upload it as STORE/NAME/etcd.backup.gz, beside a copy of another " +
 		"backup's _etcd_backup.meta; "},
-	native: map[Operation]string{
-		Add:    "kops edit instancegroup, then kops update cluster --yes",
-		Remove: "kops edit cluster (etcdClusters), then kops update cluster --yes",
-		Replace: "kops rolling-update cluster --instance-group GROUP --yes: " +
-			"etcd-manager replaces the member",
-		Restore:  "etcd-manager-ctl --backup-store=STORE restore-backup NAME",
-		snapshot: "etcd-manager takes them by itself: etcd-manager-ctl --backup-store=STORE list-backups",
+	native: map[Operation]hint.Text{
+		Add:    hint.Plain("kops edit instancegroup, then kops update cluster --yes"),
+		Remove: hint.Plain("kops edit cluster (etcdClusters), then kops update cluster --yes"),
+		Replace: hint.Plain("kops rolling-update cluster --instance-group GROUP --yes: " +
+			"etcd-manager replaces the member"),
+		Restore:  hint.Plain("etcd-manager-ctl --backup-store=STORE restore-backup NAME"),
+		snapshot: hint.Plain("etcd-manager takes them by itself: etcd-manager-ctl --backup-store=STORE list-backups"),
 	},
 }
 
@@ -343,7 +334,7 @@ func (d *Distribution) Adapt(advice hint.Text) hint.Text {
 			return hint.F("export the data, with --identity FILE if they are encrypted, and follow the printed steps: {steward backup export %s --to %s --bump-revision auto}",
 				ExportArgs(c.Words[3:]), d.feed.file), true
 		}
-		return hint.Plain(d.Native(op)), refused
+		return d.Native(op), refused
 	})
 }
 
@@ -369,7 +360,8 @@ func ExportArgs(flags []string) []string {
 		flags = flags[end:]
 	}
 	if id == nil && !hasMoment {
-		return append(strings.Fields(NewestChange), args...)
+		// As in a restore. The argument "newest" would leave out every change after the last snapshot.
+		return append([]string{"--to-revision", "newest"}, args...)
 	}
 	return append(id, args...)
 }

@@ -157,14 +157,14 @@ func (f *finder) certifiedAddress(file string) string {
 }
 
 // k0sNative leaves each procedure of several steps to `steward recover`, which knows the machine's files.
-var k0sNative = map[Operation]string{
-	Add: "k0s token create --role=controller; on the new machine: k0s install controller --token-file FILE; " +
-		"k0s start",
-	Remove:   "on another controller: k0s etcd leave --peer-address ADDRESS",
-	Replace:  "steward recover --wiped NAME, which prints the steps on that controller",
-	Restore:  "steward recover",
-	reset:    "steward restore survivor",
-	snapshot: "steward backup create",
+var k0sNative = map[Operation]hint.Text{
+	Add: hint.Plain("k0s token create --role=controller; on the new machine: k0s install controller --token-file FILE; " +
+		"k0s start"),
+	Remove:   hint.Plain("on another controller: k0s etcd leave --peer-address ADDRESS"),
+	Replace:  hint.F("{steward recover --wiped NAME}, which prints the steps on that controller"),
+	Restore:  hint.F("{steward recover}"),
+	reset:    hint.F("{steward restore survivor}"),
+	snapshot: hint.F("{steward backup create}"),
 }
 
 // adapt returns the advice that takes the place of a command; false if the command works here.

@@ -65,10 +65,10 @@ func wantInOrder(t *testing.T, text string, parts ...string) {
 func TestK0sRestoreSteps(t *testing.T) {
 	m := k0sWith(t, "", "")
 	for want, got := range map[string]string{
-		"--to-revision newest":         fail.HintOf(m.Refuse(Restore)),
-		"--id 01ARZ --identity id.txt": fail.HintOf(m.RefuseRestore("01ARZ --identity id.txt")),
-		"--to-time '10 minutes ago'":   fail.HintOf(m.RefuseRestore("--to-time '10 minutes ago'")),
-		"--from-file 'a b' --single":   fail.HintOf(m.RefuseFile("a b")),
+		"--to-revision newest":         fail.AdviceOf(m.Refuse(Restore)).String(),
+		"--id 01ARZ --identity id.txt": fail.AdviceOf(m.RefuseRestore([]string{"01ARZ", "--identity", "id.txt"})).String(),
+		"--to-time '10 minutes ago'":   fail.AdviceOf(m.RefuseRestore([]string{"--to-time", "10 minutes ago"})).String(),
+		"--from-file 'a b' --single":   fail.AdviceOf(m.RefuseFile("a b")).String(),
 		"--to-revision 7":              m.Owner.Adapt(hint.F("{steward restore plan --to-revision 7}")).String(),
 	} {
 		wantInOrder(t, got, "k0s stop", "mv -T --backup=numbered /var/lib/k0s/etcd /var/lib/k0s/etcd.old",

@@ -159,17 +159,17 @@ func (r *rancher) mark() mark {
 			"/etc/rancher/node/password", own, own + ".env", own + ".d", "/etc/default/" + r.service,
 			"/etc/sysconfig/" + r.service,
 		},
-		native: map[Operation]string{
-			Add: "install " + r.name + " as a server on the new machine, with server: https://ANY-SERVER and the " +
-				"cluster's token in " + r.config + ": it joins by itself",
-			Remove:   "kubectl delete node NAME: " + r.name + " removes the member by itself",
-			Replace:  "kubectl delete node NAME, then join a new server to the cluster",
-			Restore:  r.restore("SNAPSHOT").String() + prepared,
-			reset:    hint.F("{%s --cluster-reset}", r.unit.command()).String() + prepared,
-			snapshot: hint.F("{%s etcd-snapshot save %s}", r.name, moved).String(),
-			defrag:   "restart the " + r.service + " service: it defragments when it starts",
-			rotate:   hint.F("{%s certificate rotate %s}, with the service stopped", r.name, moved).String(),
-			Other:    "write etcd-arg: into " + r.config + " and restart the service",
+		native: map[Operation]hint.Text{
+			Add: hint.Plain("install " + r.name + " as a server on the new machine, with server: https://ANY-SERVER and the " +
+				"cluster's token in " + r.config + ": it joins by itself"),
+			Remove:   hint.Plain("kubectl delete node NAME: " + r.name + " removes the member by itself"),
+			Replace:  hint.Plain("kubectl delete node NAME, then join a new server to the cluster"),
+			Restore:  hint.F("%s%s", r.restore("SNAPSHOT"), prepared),
+			reset:    hint.F("%s%s", hint.F("{%s --cluster-reset}", r.unit.command()), prepared),
+			snapshot: hint.F("{%s etcd-snapshot save %s}", r.name, moved),
+			defrag:   hint.Plain("restart the " + r.service + " service: it defragments when it starts"),
+			rotate:   hint.F("{%s certificate rotate %s}, with the service stopped", r.name, moved),
+			Other:    hint.Plain("write etcd-arg: into " + r.config + " and restart the service"),
 		},
 	}
 }

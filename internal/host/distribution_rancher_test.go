@@ -78,7 +78,7 @@ func TestRancherDatastore(t *testing.T) {
 		}
 		err := m.Refuse(Restore)
 		for _, said := range []string{
-			err.Error() + fail.HintOf(err), hint.Join("; ", m.Owner.RestoreSteps("/snapshot.db")...).String(),
+			err.Error() + fail.AdviceOf(err).String(), hint.Join("; ", m.Owner.RestoreSteps("/snapshot.db")...).String(),
 			m.Owner.Adapt(hint.F("{steward restore survivor}")).String(),
 		} {
 			if !strings.Contains(said, c.want) || strings.Contains(said, "hunter2") ||
@@ -129,9 +129,9 @@ func TestK3sInstalledOtherwise(t *testing.T) {
 		t.Fatalf("owner %+v", m.Owner)
 	}
 	const comment = `"server:" of /etc/rancher/k3s/config.yaml.d/50-join.yaml commented out`
-	steps := fail.HintOf(m.Refuse(Restore))
+	steps := fail.AdviceOf(m.Refuse(Restore)).String()
 	if !strings.Contains(steps, "systemctl stop k3s-blue") || !strings.Contains(steps, comment) ||
-		!strings.Contains(m.Owner.Native(reset), comment) {
+		!strings.Contains(m.Owner.Native(reset).String(), comment) {
 		t.Errorf("restore: %s\nreset: %s", steps, m.Owner.Native(reset))
 	}
 }

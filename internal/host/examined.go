@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"etcd-steward/internal/fact"
-	"etcd-steward/internal/hint"
 )
 
 // Examined has what a checkup has found on the machine itself.
@@ -13,12 +12,13 @@ type Examined struct {
 	Unread []Problem
 	// Surplus is read if the stopped member has writes that its running cluster lacks.
 	Surplus fact.Status
-	// Doubt is a sign that the running cluster began empty in place of other data; "" if there is none.
-	Doubt     string
-	DoubtNext hint.Text
-	Faults    []Fault
+	// Doubt is a sign that the running cluster began empty in place of other data; nil if there is none.
+	Doubt *Cause
+	// Faults are those of this machine's etcd, which is Member.
+	Faults []Cause
+	Member string
 	// ControlPlane is a program of Kubernetes that fails although etcd works; nil if none is known to.
-	ControlPlane *Fault
+	ControlPlane *Cause
 	Kept         []Kept
 	// MayHavePlan reports a sign of an unfinished plan, other than in the configured store.
 	MayHavePlan bool
@@ -44,12 +44,3 @@ const (
 	OldFile                      // settings, certificates or a program
 	HeldManifest                 // of a static pod that must not start
 )
-
-// A Fault is why this machine's etcd does not work, or works badly.
-type Fault struct {
-	Member, Text, Evidence string
-	Next                   hint.Text
-	IsSlowDisk             bool
-	// Leads reports that it explains the cluster's findings.
-	Leads bool
-}

@@ -77,9 +77,9 @@ func TestOwner(t *testing.T) {
 				if (err != nil) != (c.want != "") {
 					t.Errorf("%s: %v", op, err)
 				}
-				if err != nil && (fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" ||
+				if err != nil && (fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() ||
 					!strings.Contains(err.Error(), c.want)) {
-					t.Errorf("%s: %v, hint %q", op, err, fail.HintOf(err))
+					t.Errorf("%s: %v, hint %q", op, err, fail.AdviceOf(err).String())
 				}
 			}
 		})
@@ -100,7 +100,7 @@ func TestRKE2Steps(t *testing.T) {
 	root := t.TempDir()
 	fixture.Put(t, root, "etc/rancher/rke2/config.yaml.d/50-disk.yaml", `"data-dir": /srv/rke2/`)
 	fixture.Put(t, root, "srv/rke2/server/db/etcd/config", "{}")
-	got := fail.HintOf(Detect(root).Refuse(Restore))
+	got := fail.AdviceOf(Detect(root).Refuse(Restore)).String()
 	for _, want := range []string{
 		"export --to-revision newest", "--etcd-s3=false",
 		"systemctl stop rke2-server && env RKE2_DATA_DIR=/srv/rke2 rke2-killall.sh",
@@ -140,7 +140,7 @@ func TestK3sUnit(t *testing.T) {
 		if m.Owner.Token() != "/big/server/token" || m.Owner.CA != "/big/server/tls/etcd/server-ca.crt" {
 			t.Errorf("%s: token %s, CA %s", c.args, m.Owner.Token(), m.Owner.CA)
 		}
-		got := fail.HintOf(m.Refuse(Restore)) + m.Owner.Native(reset)
+		got := fail.AdviceOf(m.Refuse(Restore)).String() + m.Owner.Native(reset).String()
 		if strings.Count(got, c.want+" --cluster-reset") != 2 || strings.Contains(got, "hunter2") ||
 			!strings.Contains(got, ":"+c.port+`" and "token-file: /big/server/token"`) {
 			t.Errorf("%s: want %q in: %s", c.args, c.want, got)

@@ -34,7 +34,7 @@ func verdict(t *testing.T, root string) (kind, command string) {
 	warnings, err := CheckStarters(m, e)
 	switch {
 	case fail.ExitCode(err) == fail.Unsafe && len(warnings) == 0:
-		_, command, _ = strings.Cut(fail.HintOf(err), "command: ")
+		_, command, _ = strings.Cut(fail.AdviceOf(err).String(), "command: ")
 		return "refused", command
 	case err == nil && len(warnings) == 1:
 		_, command, _ = strings.Cut(warnings[0], "to disable it: ")

@@ -155,8 +155,8 @@ func TestDamagedJournal(t *testing.T) {
 	if err := os.WriteFile(path, whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openTestJournal(t, dir, "m1"); fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" {
-		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
+	if _, err := openTestJournal(t, dir, "m1"); fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() {
+		t.Errorf("got %v, hint %q", err, fail.AdviceOf(err).String())
 	}
 	if got, _ := os.ReadFile(path); !bytes.Equal(got, whole) {
 		t.Error("the damaged journal was changed")

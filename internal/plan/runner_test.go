@@ -39,8 +39,8 @@ func wantCode(t *testing.T, err error, code fail.Code, words ...string) {
 		t.Fatalf("got %v (exit code %d), want exit code %d", err, fail.ExitCode(err), code)
 	}
 	for _, word := range words {
-		if !strings.Contains(err.Error()+"\n"+fail.HintOf(err), word) {
-			t.Errorf("%q (hint: %q) does not say %q", err, fail.HintOf(err), word)
+		if !strings.Contains(err.Error()+"\n"+fail.AdviceOf(err).String(), word) {
+			t.Errorf("%q (hint: %q) does not say %q", err, fail.AdviceOf(err).String(), word)
 		}
 	}
 }

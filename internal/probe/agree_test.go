@@ -171,8 +171,8 @@ func TestStrayAtMember(t *testing.T) {
 		{Endpoint: two, Given: true, ClusterID: 7, MemberID: 2, Applied: 90, Quorum: true, Members: members},
 		{Endpoint: one, ClusterID: 8, MemberID: 9, Applied: 4, Quorum: true},
 	}}
-	if _, err := v.OneCluster(); !strings.HasPrefix(fail.HintOf(err), "the machine of m1 runs etcd with") {
-		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
+	if _, err := v.OneCluster(); !strings.HasPrefix(fail.AdviceOf(err).String(), "the machine of m1 runs etcd with") {
+		t.Errorf("got %v, hint %q", err, fail.AdviceOf(err).String())
 	}
 }
 

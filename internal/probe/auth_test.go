@@ -58,7 +58,7 @@ func TestAuth(t *testing.T) {
 			refused := func(words string) func(a *Answer) error {
 				return func(a *Answer) error {
 					if !a.AuthRefused || a.AuthErr == nil || !strings.Contains(a.AuthErr.Error(), words) ||
-						fail.HintOf(a.AuthErr) == "" || a.Hash != nil {
+						fail.AdviceOf(a.AuthErr).String() == "" || a.Hash != nil {
 						return fmt.Errorf("want a refusal that says %q", words)
 					}
 					return nil
@@ -166,7 +166,7 @@ func TestCallBounded(t *testing.T) {
 		}
 		return nil
 	})
-	if took := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) || fail.HintOf(err) == "" ||
+	if took := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) || fail.AdviceOf(err).IsZero() ||
 		took > lab.Busy(3*time.Second) {
 		t.Errorf("a member that hangs: %v after %v", err, took)
 	}
@@ -176,7 +176,7 @@ func TestCallBounded(t *testing.T) {
 	conn.Limit = 30 * time.Second
 	_, err = members.MemberPromote(t.Context(), &pb.MemberPromoteRequest{ID: 1})
 	if took := time.Since(begun); err == nil || !strings.Contains(err.Error(), "refused") ||
-		fail.HintOf(err) == "" || took > lab.Busy(4*time.Second) {
+		fail.AdviceOf(err).IsZero() || took > lab.Busy(4*time.Second) {
 		t.Errorf("a member that is gone: %v after %v", err, took)
 	}
 }

@@ -47,8 +47,8 @@ func wantError(t *testing.T, err error, words, hint string) {
 		t.Errorf("got %q, want an error that says %q", err, words)
 	case strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), "rpc error"):
 		t.Errorf("got %q, want one sentence for people", err)
-	case !strings.Contains(fail.HintOf(err), hint) || fail.HintOf(err) == "":
-		t.Errorf("%q has the hint %q, want one that says %q", err, fail.HintOf(err), hint)
+	case !strings.Contains(fail.AdviceOf(err).String(), hint) || fail.AdviceOf(err).IsZero():
+		t.Errorf("%q has the hint %q, want one that says %q", err, fail.AdviceOf(err).String(), hint)
 	}
 }
 

@@ -155,7 +155,7 @@ func TestOneLeft(t *testing.T) {
 				}
 				for _, a := range v.Answers[1:] {
 					if a.Err == nil || a.Named == 0 || !strings.Contains(a.Err.Error(), "refused") ||
-						fail.HintOf(a.Err) == "" {
+						fail.AdviceOf(a.Err).String() == "" {
 						return fmt.Errorf("a dead one says %w", a.Err)
 					}
 				}
@@ -224,7 +224,7 @@ func TestWrongUse(t *testing.T) {
 		"many": strings.Split(strings.Repeat("h:1 ", 1)+many(), " "),
 	} {
 		if _, err := Look(t.Context(), Access{Endpoints: endpoints},
-			Options{}); fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
+			Options{}); fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).IsZero() {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

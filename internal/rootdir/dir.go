@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
 )
 
@@ -93,23 +92,9 @@ func (d *Dir) Explain(err error) error {
 		err = &explained{error: err, text: text}
 	}
 	if advice := fail.AdviceOf(err); strings.Contains(advice.String(), d.fdPath()) {
-		err = fail.Hint(err, d.showNameInAdvice(advice))
+		err = fail.Hint(err, advice.Reword(d.showName))
 	}
 	return err
-}
-
-// showNameInAdvice changes the commands word by word, because the name may need quotes.
-func (d *Dir) showNameInAdvice(advice hint.Text) hint.Text {
-	advice = advice.Map(func(c hint.Command) hint.Command {
-		for i, word := range c.Words {
-			c.Words[i] = d.showName(word)
-		}
-		return c
-	})
-	if text := d.showName(advice.String()); text != advice.String() { // in the prose
-		return hint.Parse(text)
-	}
-	return advice
 }
 
 type explained struct {

@@ -315,9 +315,9 @@ func (c column) leastWidth() int {
 }
 
 // RepeatedFields returns one field for each value, the first one with the name.
-func RepeatedFields(name string, values []string) (fields []string) {
+func RepeatedFields[V any](name string, values []V) (fields []string) {
 	for _, v := range values {
-		fields = append(fields, name, v)
+		fields = append(fields, name, fmt.Sprint(v))
 		name = ""
 	}
 	return fields

@@ -62,8 +62,8 @@ func TestEvict(t *testing.T) {
 	wait.Wait()
 	if err == nil || !strings.Contains(err.Error(), "made no progress for 3s") ||
 		!strings.Contains(err.Error(), "it was removed again") ||
-		!strings.Contains(fail.HintOf(err), "rollback "+p.ID) {
-		t.Fatalf("got %v (hint %q), want an eviction", err, fail.HintOf(err))
+		!strings.Contains(fail.AdviceOf(err).String(), "rollback "+p.ID) {
+		t.Fatalf("got %v (hint %q), want an eviction", err, fail.AdviceOf(err).String())
 	}
 	r.want(cli, "m0")
 	if err := op.Run(t.Context(), p, membership.Operator); err == nil ||
@@ -331,8 +331,8 @@ func TestNoRights(t *testing.T) {
 		_, err = membership.Origin{View: v}.Add(membership.Newcomer{Name: "m1", PeerURL: "http://" +
 			lab.FreeAddr(t)})
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) ||
-			fail.HintOf(err) == "" || strings.Contains(err.Error(), "\n")) {
-			t.Errorf("user %q: %v (hint %q)", user, err, fail.HintOf(err))
+			fail.AdviceOf(err).IsZero() || strings.Contains(err.Error(), "\n")) {
+			t.Errorf("user %q: %v (hint %q)", user, err, fail.AdviceOf(err).String())
 		}
 	}
 	r.want(r.ClientAs(t, "root", "pw"), "m0")

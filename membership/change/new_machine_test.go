@@ -62,8 +62,8 @@ func TestAllProblemsAtOnce(t *testing.T) {
 		"3 problems": "(3) ", "is not empty": "--set-aside", "port in use": "ss -ltnp",
 		"cannot join a cluster of etcd 3.6": "install etcd 3.6",
 	} {
-		if !strings.Contains(err.Error(), problem) || !strings.Contains(fail.HintOf(err), advice) {
-			t.Errorf("want %q with %q: %v\nhint: %s", problem, advice, err, fail.HintOf(err))
+		if !strings.Contains(err.Error(), problem) || !strings.Contains(fail.AdviceOf(err).String(), advice) {
+			t.Errorf("want %q with %q: %v\nhint: %s", problem, advice, err, fail.AdviceOf(err).String())
 		}
 	}
 	a.want(a.ClientOf(t, 0), "m0")

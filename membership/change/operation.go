@@ -44,19 +44,19 @@ func (op *Operation) Here() string {
 }
 
 // Invitations returns the commands that other machines must execute, each with the name of its machine.
-func (op *Operation) Invitations() []string {
-	var all []string
+func (op *Operation) Invitations() []hint.Text {
+	var all []hint.Text
 	for _, party := range op.Plan.Parties() {
-		run := hint.F("{steward plan run %s --party %s}", op.Plan.ID, party).String()
+		run := hint.F("{steward plan run %s --party %s}", op.Plan.ID, party)
 		switch adds := op.Basis.Adds; {
 		case party == membership.Operator, party == op.Here():
 		case adds == nil:
-			all = append(all, "on the machine of "+party+": "+run)
+			all = append(all, hint.F("on the machine of %s: %s", party, run))
 		case party == adds.Name:
 			all = slices.Insert(all, 0,
-				hint.F("on the new machine (%s): {steward member join %s}", party, op.Plan.ID).String())
+				hint.F("on the new machine (%s): {steward member join %s}", party, op.Plan.ID))
 		default:
-			all = append(all, "on the old machine, if it ever starts again: "+run)
+			all = append(all, hint.F("on the old machine, if it ever starts again: %s", run))
 		}
 	}
 	return all

@@ -318,8 +318,8 @@ const stallMax = 10 * time.Second
 func wantRefused(t *testing.T, name string, err error, code fail.Code, words, hint string) {
 	t.Helper()
 	if err == nil || fail.ExitCode(err) != code || !strings.Contains(err.Error(), words) ||
-		!strings.Contains(fail.HintOf(err), hint) || strings.Contains(err.Error(), "\n") {
+		!strings.Contains(fail.AdviceOf(err).String(), hint) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("%s: exit code %d, %v, hint %q; want %d, %q, %q", name, fail.ExitCode(err), err,
-			fail.HintOf(err), code, words, hint)
+			fail.AdviceOf(err).String(), code, words, hint)
 	}
 }

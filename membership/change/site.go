@@ -90,7 +90,7 @@ type job struct {
 	site  *Site
 	basis membership.Basis
 	// failure is the first failed start of this machine's etcd that the step has seen.
-	failure *control.Failure
+	failure *host.Cause
 	// isUndoing keeps the guard of survey for a rollback, which is one more change.
 	isUndoing bool
 }

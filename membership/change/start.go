@@ -12,7 +12,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/control"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -146,7 +145,7 @@ func (j *job) exited(ctx context.Context) (failed bool, why error) {
 		failed = err == nil && st.Active == "failed"
 	}
 	if f := l.Control.FailureSince(ctx, e, l.Plan.Made.Add(-skewMax)); f != nil {
-		return failed || j.failsAgain(f), f.Err
+		return failed || j.failsAgain(f), f.Err()
 	}
 	if line := l.lastLogLine(ctx); line != "" { // a control need not have Diagnose
 		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
@@ -170,11 +169,11 @@ func (l *local) lastLogLine(ctx context.Context) (last string) {
 
 // failsAgain reports whether an earlier start has failed in the same way. A single failure can be that of a
 // member which has not yet heard of the new one.
-func (j *job) failsAgain(f *control.Failure) bool {
-	if j.failure == nil || j.failure.Err.Error() != f.Err.Error() {
+func (j *job) failsAgain(f *host.Cause) bool {
+	if !j.failure.Is(*f) || j.failure.Output != f.Output {
 		j.failure = f
 	}
-	return f.Final && f.At.Sub(j.failure.At) > failsFor
+	return f.Final && f.Seen.Sub(j.failure.Seen) > failsFor
 }
 
 // failsFor is less than the usual pause between two starts, and more than the members need to hear of a

@@ -98,7 +98,7 @@ func TestRemovedByItsID(t *testing.T) {
 		ClusterID: membership.ID(st.Header.ClusterId), Adds: &n,
 		Members: []membership.Spec{mine},
 	})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--without m4") {
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "--without m4") {
 		t.Errorf("the new machine's part is undone on another member's machine: %v", err)
 	}
 	if err := asked(membership.Basis{

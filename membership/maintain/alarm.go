@@ -83,7 +83,7 @@ func belowQuota(v *probe.View) (all []membership.Gate) {
 				Force: true,
 				Evidence: fmt.Sprintf("%s: %s of %s (%.0f %%), %s in use", s.Name, term.Bytes(s.Size),
 					term.Bytes(s.Quota), share*100, term.Bytes(s.InUse)),
-				Safe: hint.F("{steward nospace}: without space the next write raises the alarm again").String(),
+				Safe: hint.F("{steward nospace}: without space the next write raises the alarm again"),
 			})
 		}
 	}

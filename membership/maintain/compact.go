@@ -56,7 +56,7 @@ func PlanCompact(v *probe.View, r CompactRule) (Compact, []membership.Gate) {
 		gates = append(gates, membership.Gate{
 			Rule:     "the revision exists",
 			Evidence: fmt.Sprintf("%d was requested, the newest is %d", r.Revision, c.Current),
-			Safe:     "pass an existing revision",
+			Safe:     hint.Plain("pass an existing revision"),
 		})
 	}
 	if r.Recorded > 0 && r.Revision > r.Recorded {
@@ -64,7 +64,7 @@ func PlanCompact(v *probe.View, r CompactRule) (Compact, []membership.Gate) {
 			Rule: "the removed history is in the change log",
 			Evidence: fmt.Sprintf("it holds everything up to revision %d, and %d was requested: "+
 				"the revisions between could never be restored", r.Recorded, r.Revision),
-			Safe:  hint.F("wait until stewardd has recorded it ({steward backup list}), or pass an older revision").String(),
+			Safe:  hint.F("wait until stewardd has recorded it ({steward backup list}), or pass an older revision"),
 			Force: true,
 		})
 	}

@@ -15,7 +15,7 @@ func common(v *probe.View, c membership.GateCluster) (all []membership.Gate) {
 	if len(c.Members) == 0 {
 		return []membership.Gate{{
 			Rule: "the members are known", Evidence: "no member returned a member list",
-			Safe: hint.F("{steward health}; with authentication: --user root --password-file FILE").String(),
+			Safe: hint.F("{steward health}; with authentication: --user root --password-file FILE"),
 		}}
 	}
 	if !v.Agreed().Quorum {
@@ -26,7 +26,7 @@ func common(v *probe.View, c membership.GateCluster) (all []membership.Gate) {
 
 var noQuorum = membership.Gate{
 	Rule: "the cluster has a quorum", Evidence: "no linearizable read succeeded",
-	Safe: hint.F("bring members back first: {steward health}").String(),
+	Safe: hint.F("bring members back first: {steward health}"),
 }
 
 // GatesOfDefrag returns the preconditions of a rolling defragmentation that are not met.
@@ -37,7 +37,7 @@ func GatesOfDefrag(v *probe.View, d Defrag, r FreeSpace) []membership.Gate {
 		all = append(all, membership.Gate{
 			Rule:     "the cluster keeps its quorum without the member that is defragmented",
 			Evidence: s.String(), Force: true, Fix: membership.FixAddMember,
-			Safe: hint.F("have three healthy voters: {steward member add NAME PEER_URL}").String(),
+			Safe: hint.F("have three healthy voters: {steward member add NAME PEER_URL}"),
 		})
 	}
 	return slices.Concat(all, r.Narrow(v, d), transferring(v, c))
@@ -65,7 +65,7 @@ func transferring(v *probe.View, c membership.GateCluster) []membership.Gate {
 	g := membership.Gate{
 		Rule: "no member receives the whole database", Force: len(old) == 0,
 		Evidence: strings.Join(receiving, ", ") + " may: a learner, or far behind the leader",
-		Safe:     "wait until it has caught up, and promote or remove the learner first",
+		Safe:     hint.Plain("wait until it has caught up, and promote or remove the learner first"),
 	}
 	if len(old) > 0 {
 		g.Evidence += "; a defragmentation meanwhile can corrupt " + strings.Join(old, ", ") +

@@ -96,8 +96,8 @@ func TestGates(t *testing.T) {
 			}
 			_, err := membership.PassGates(gates, "", nil)
 			if !strings.Contains(fmt.Sprint(err), c.rule) || fail.ExitCode(err) != fail.Unsafe ||
-				fail.HintOf(err) == "" {
-				t.Errorf("refused with %v (%d, %q)", err, fail.ExitCode(err), fail.HintOf(err))
+				fail.AdviceOf(err).IsZero() {
+				t.Errorf("refused with %v (%d, %q)", err, fail.ExitCode(err), fail.AdviceOf(err).String())
 			}
 			forced, err := membership.PassGates(gates, "because", nil)
 			if (err == nil) != c.force || c.force &&
@@ -167,8 +167,8 @@ func TestReasonIsForWhatWasKnown(t *testing.T) {
 		!strings.Contains(err.Error(), "keeps its quorum without the member") {
 		t.Errorf("a second member is away: %v", err)
 	}
-	if strings.Contains(err.Error(), "m5 does not") || strings.Contains(fail.HintOf(err), "--force") {
-		t.Errorf("refused with %v (%s)", err, fail.HintOf(err))
+	if strings.Contains(err.Error(), "m5 does not") || strings.Contains(fail.AdviceOf(err).String(), "--force") {
+		t.Errorf("refused with %v (%s)", err, fail.AdviceOf(err).String())
 	}
 }
 

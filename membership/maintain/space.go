@@ -3,6 +3,7 @@ package maintain
 import (
 	"fmt"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
@@ -28,7 +29,7 @@ func (f FreeSpace) Narrow(v *probe.View, d Defrag) (all []membership.Gate) {
 		all = append(all, membership.Gate{
 			Rule: "the disk has space for the data in use and 10 % more", Member: s.Member,
 			Evidence: fmt.Sprintf("%s has %s free for %s", s.Name, term.Bytes(free), term.Bytes(a.DBInUse)),
-			Safe:     "free space on that disk first",
+			Safe:     hint.Plain("free space on that disk first"),
 		})
 	}
 	return all

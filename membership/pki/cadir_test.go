@@ -43,7 +43,7 @@ func TestNoCA(t *testing.T) {
 	_, missing := LocateCA(filepath.Join(empty, "missing"))
 	for _, err := range []error{onMachine, inDirectory, missing} {
 		if !errors.Is(err, certs.ErrNoCA) || fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).IsZero() {
-			t.Errorf("got %v, with the hint %q", err, fail.HintOf(err))
+			t.Errorf("got %v, with the hint %q", err, fail.AdviceOf(err).String())
 		}
 	}
 }

@@ -39,8 +39,8 @@ func TestFailedStep(t *testing.T) {
 			run = r.Actions["both"].Undo
 		}
 		err := run(t.Context(), &plan.Task{})
-		if !errors.Is(err, c.err) || fail.HintOf(err) != c.hint || !ended || undoing != c.undoing {
-			t.Errorf("%s: %v, hint %q, ended %v, undoing %v", name, err, fail.HintOf(err), ended, undoing)
+		if !errors.Is(err, c.err) || fail.AdviceOf(err).String() != c.hint || !ended || undoing != c.undoing {
+			t.Errorf("%s: %v, hint %q, ended %v, undoing %v", name, err, fail.AdviceOf(err).String(), ended, undoing)
 		}
 		if r.Actions["do"].Undo != nil {
 			t.Error("a step without Undo has got one")

@@ -110,7 +110,7 @@ func TestChecksOfAMachine(t *testing.T) {
 		if err == nil {
 			err = c.m.checkRevocationLists(to37)
 		}
-		got := fmt.Sprintf("%v; %s", err, fail.HintOf(err))
+		got := fmt.Sprintf("%v; %s", err, fail.AdviceOf(err).String())
 		if (err == nil) != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%v with %+v: got %q, want %q", c.m.etcd.Settings, c.source, got, c.want)
 		}

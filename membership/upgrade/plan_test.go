@@ -129,8 +129,8 @@ func TestNotReachedInADowngrade(t *testing.T) {
 	o := three()
 	o.View.Answers[0].Downgrade = "3.5.0"
 	_, err := New(o, Options{To: Version{6, anyPatch}})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), planTo+"3.5;") {
-		t.Errorf("got %v; %s", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), planTo+"3.5;") {
+		t.Errorf("got %v; %s", err, fail.AdviceOf(err).String())
 	}
 	o.View.Answers[0].Downgrade = "3.6.0" // etcd ends it by itself
 	if _, err := New(o, Options{To: Version{6, anyPatch}}); !errors.Is(err, ErrReached) {

@@ -246,7 +246,7 @@ func (m *masters) install(party string, program []byte) {
 
 func wantError(t *testing.T, err error, code fail.Code, text string) {
 	t.Helper()
-	got := fmt.Sprint(err, "; ", fail.HintOf(err))
+	got := fmt.Sprint(err, "; ", fail.AdviceOf(err).String())
 	if fail.ExitCode(err) != code || !strings.Contains(got, text) {
 		t.Fatalf("got exit %d: %s\nwant exit %d and %q", fail.ExitCode(err), got, code, text)
 	}

@@ -222,7 +222,7 @@ func (j *job) compare(ctx context.Context) error {
 		}
 		all := c.Gates(0)
 		if differ := slices.Concat(all.SameData(false), all.Alarms("CORRUPT")); len(differ) > 0 {
-			return fail.Refused(errors.New(differ[0].String()), hint.Parse(differ[0].Safe))
+			return fail.Refused(errors.New(differ[0].String()), differ[0].Safe)
 		}
 		if unknown := all.SameData(true); len(unknown) > 0 {
 			return errors.New(unknown[0].String())

@@ -87,7 +87,8 @@ func followHints(t *testing.T, running []Version, to Version) {
 		if errors.Is(err, ErrReached) {
 			return
 		}
-		if _, next, ok := strings.Cut(fail.HintOf(err), planTo); ok && fail.ExitCode(err) == fail.Unsafe {
+		if _, next, ok := strings.Cut(fail.AdviceOf(err).String(), planTo); ok &&
+			fail.ExitCode(err) == fail.Unsafe {
 			hop, err = Route(running, versions(t, next)[0])
 		}
 		if err != nil {

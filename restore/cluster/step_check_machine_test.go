@@ -42,7 +42,7 @@ func TestExpired(t *testing.T) {
 func TestOlderImage(t *testing.T) {
 	e := &host.Workload{Kind: host.StaticPod}
 	e.Manifest, e.Image = "/manifests/etcd.yaml", "etcd:3.5.21-0"
-	got := fail.HintOf(checkVersion(e, semver.New("3.5.21"), "3.6"))
+	got := fail.AdviceOf(checkVersion(e, semver.New("3.5.21"), "3.6")).String()
 	if !strings.HasPrefix(got, "in /manifests/etcd.yaml, replace the image etcd:3.5.21-0 with one of etcd 3.6; ") {
 		t.Error(got)
 	}

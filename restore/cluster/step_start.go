@@ -84,7 +84,7 @@ func (j *job) stop(ctx context.Context) error {
 	err = timeline.NoteRollback(noting, j.site.Repo, j.basis.ClusterID)
 	if err != nil {
 		j.Say("the store does not know of this rollback; if health reports a break, type: %s",
-			hint.Parse(timeline.AcceptCommand))
+			timeline.AcceptCommand)
 	}
 	return nil
 }

@@ -95,8 +95,8 @@ func TestOldSite(t *testing.T) {
 	} {
 		k := &kit.Kit{Entries: []kit.Entry{{Path: "/etc/" + c.file, Data: []byte(c.text)}}}
 		_, err := targetMachine(t).Rewrite(k)
-		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--map "+c.host+"=NEW;") {
-			t.Errorf("%q: %v; hint: %s", c.text, err, fail.HintOf(err))
+		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "--map "+c.host+"=NEW;") {
+			t.Errorf("%q: %v; hint: %s", c.text, err, fail.AdviceOf(err).String())
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestLastVersionsWithoutRoom(t *testing.T) {
 	t.Parallel()
 	l := newLastVersions(filepath.Join(t.TempDir(), "missing"), 1)
 	defer l.close()
-	if err := l.put(revision.KeyValue{Value: []byte("too long")}); !strings.Contains(fail.HintOf(err), "--spool-dir") {
+	if err := l.put(revision.KeyValue{Value: []byte("too long")}); !strings.Contains(fail.AdviceOf(err).String(), "--spool-dir") {
 		t.Errorf("got %v", err)
 	}
 }

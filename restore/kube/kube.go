@@ -5,6 +5,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -62,19 +63,21 @@ func (r Ref) Type() string {
 
 // String returns the arguments that name the object for kubectl, such as "deployments.apps/web -n shop". It
 // is safe to print and to paste into a shell. It is empty for the zero Ref.
-func (r Ref) String() string {
+func (r Ref) String() string { return hint.Command{Words: r.Words()}.String() }
+
+// Words returns the arguments that name the object in a command.
+func (r Ref) Words() []string {
 	if r == (Ref{}) {
-		return ""
+		return nil
 	}
-	s := r.Type()
+	words := []string{r.Type()}
 	if r.Name != "" {
-		s += "/" + term.Clean(r.Name)
+		words[0] += "/" + term.Clean(r.Name)
 	}
-	s = term.ShellWord(s)
 	if r.Namespace != "" {
-		s += " -n " + term.ShellWord(term.Clean(r.Namespace))
+		words = append(words, "-n", term.Clean(r.Namespace))
 	}
-	return s
+	return words
 }
 
 // A Release names an installation of a Helm chart.

@@ -118,7 +118,7 @@ func TestHalfWritten(t *testing.T) {
 		for n := range c.value {
 			got, err := decodedJSON(objectAt(c.key, c.value[:n], keys))
 			explained := errors.Is(err, kube.ErrMalformed) || errors.Is(err, kube.ErrEncrypted)
-			if !bytes.Equal(got, whole) && (!explained || fail.HintOf(err) == "") {
+			if !bytes.Equal(got, whole) && (!explained || fail.AdviceOf(err).IsZero()) {
 				t.Errorf("%d bytes of %s: got %s, %v", n, c.key, got, err)
 			}
 		}
@@ -139,7 +139,7 @@ func TestMalformed(t *testing.T) {
 	} {
 		_, err := objectAt(c.key, []byte(c.value), nil).Decode()
 		if !errors.Is(err, kube.ErrMalformed) || !strings.Contains(err.Error(), c.want) ||
-			strings.Contains(err.Error(), "hunter2") || !strings.HasSuffix(fail.HintOf(err), " "+c.key) {
+			strings.Contains(err.Error(), "hunter2") || !strings.HasSuffix(fail.AdviceOf(err).String(), " "+c.key) {
 			t.Errorf("%q at %s: got %v, want %s", c.value, c.key, err, c.want)
 		}
 	}
@@ -233,7 +233,7 @@ func TestEncrypted(t *testing.T) {
 		expect := func(o *kube.Object, why string) {
 			t.Helper()
 			if _, err := o.Decode(); !errors.Is(err, kube.ErrEncrypted) ||
-				err.Error() != "encrypted with "+provider+" "+why || fail.HintOf(err) == "" {
+				err.Error() != "encrypted with "+provider+" "+why || fail.AdviceOf(err).IsZero() {
 				t.Errorf("%s: got %v, want %s", provider, err, why)
 			}
 		}
@@ -276,7 +276,8 @@ func FuzzObject(f *testing.F) {
 			return
 		}
 		u, err := o.Decode()
-		if text := fmt.Sprint(o, o.Unserved(), o.Lossy(), err, fail.HintOf(err)); text != term.Clean(text) {
+		if text := fmt.Sprint(o, o.Unserved(), o.Lossy(), err,
+			fail.AdviceOf(err).String()); text != term.Clean(text) {
 			t.Errorf("%q is not safe to print", text)
 		}
 		if got := r.Key(o.Ref); got != key {

@@ -113,8 +113,8 @@ func TestPrefix(t *testing.T) {
 		case fail.ExitCode(err) != c.code:
 			t.Errorf("%+v: got %v", c, err)
 		case err != nil:
-			if !strings.Contains(err.Error(), c.want) || fail.HintOf(err) == "" {
-				t.Errorf("%+v: got %v, hint %q", c, err, fail.HintOf(err))
+			if !strings.Contains(err.Error(), c.want) || fail.AdviceOf(err).IsZero() {
+				t.Errorf("%+v: got %v, hint %q", c, err, fail.AdviceOf(err).String())
 			}
 		case r.Prefix() != c.want,
 			strings.Contains(c.keys, system) != (r.ClusterUID() == kubetest.ClusterUID):

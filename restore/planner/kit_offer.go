@@ -40,7 +40,7 @@ func (r *Restoration) offerKits(ctx context.Context) error {
 	for _, m := range maybeNew {
 		if err := r.offerKit(ctx, all, m); err != nil {
 			r.warn("if %s is empty, it needs steward restore kit first: %.300v", m.Name, err)
-			if advice := fail.HintOf(hintKitTrust(err)); advice != "" {
+			if advice := fail.AdviceOf(hintKitTrust(err)); !advice.IsZero() {
 				r.warn("hint for %s: %.300s", m.Name, advice)
 			}
 		}

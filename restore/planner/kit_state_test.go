@@ -22,8 +22,8 @@ func TestKitState(t *testing.T) {
 		if got := r.node().needsKit(); got != needsKit {
 			t.Errorf("%s: needs a kit: %v", when, got)
 		}
-		if err := r.node().checkWrittenKit(entries); fail.HintOf(err) != advice {
-			t.Errorf("%s: got %v (%s), want the hint %q", when, err, fail.HintOf(err), advice)
+		if err := r.node().checkWrittenKit(entries); fail.AdviceOf(err).String() != advice {
+			t.Errorf("%s: got %v (%s), want the hint %q", when, err, fail.AdviceOf(err).String(), advice)
 		}
 	}
 	expect("empty", entries, true, "")

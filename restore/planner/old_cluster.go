@@ -87,9 +87,9 @@ func (r *Restoration) checkOutsiders(ctx context.Context) error {
 	refused := fail.Refused(errors.New(what), "if they are lost, or etcd is disabled there for good: --gone "+
 		strings.Join(names, ","))
 	if r.basis.Moved && !r.basis.Clone {
-		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
+		refused = fail.Refused(errors.New(what), hint.F("for a copy beside them: --clone; %s", fail.AdviceOf(refused)))
 	} else if !r.options.Single {
-		refused = fail.Refused(errors.New(what), "to restore them too: --members NAME=URL,...; "+fail.HintOf(refused))
+		refused = fail.Refused(errors.New(what), hint.F("to restore them too: --members NAME=URL,...; %s", fail.AdviceOf(refused)))
 	}
 	if !r.Interactive() || r.Yes {
 		return refused

@@ -37,7 +37,7 @@ func TestFileOutsiders(t *testing.T) {
 		t.Errorf("while m3 listens: %v", err)
 	}
 	m3.Close()
-	if err := check("m3"); !strings.HasSuffix(fail.HintOf(err), "--gone m1,m3") {
+	if err := check("m3"); !strings.HasSuffix(fail.AdviceOf(err).String(), "--gone m1,m3") {
 		t.Errorf("with m1 silent: %v", err)
 	}
 	r.must(check("m1", "m3"))

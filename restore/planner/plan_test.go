@@ -60,8 +60,8 @@ func TestSplitBrain(t *testing.T) {
 			n := r.node()
 			r.person.present, r.person.agrees, n.Yes = c.present, c.agrees, c.yes
 			_, _, err := draft(t.Context(), n, Options{Single: true, Gone: c.gone})
-			if fail.ExitCode(err) != c.want || err != nil && !strings.HasSuffix(fail.HintOf(err), "--gone m1,m3") {
-				t.Errorf("got %v (%s), want exit code %d", err, fail.HintOf(err), c.want)
+			if fail.ExitCode(err) != c.want || err != nil && !strings.HasSuffix(fail.AdviceOf(err).String(), "--gone m1,m3") {
+				t.Errorf("got %v (%s), want exit code %d", err, fail.AdviceOf(err).String(), c.want)
 			}
 			if asked := strings.Contains(r.person.String(), "Are they lost"); asked != c.asked {
 				t.Errorf("asked: %v, want %v", asked, c.asked)

@@ -23,7 +23,7 @@ type summary struct{ page *term.Page }
 // paragraph keeps each command on one line, since people copy it. A plan stores its warnings as text.
 func (s summary) paragraph(label, indent, text string) {
 	line, empty := label, true
-	for _, word := range term.Words(text, hint.Parse(text).Lines()...) {
+	for _, word := range term.Words(text, hint.Plain(text).Whole()...) {
 		if !empty && utf8.RuneCountInString(line+word) > screenWidth {
 			s.page.Line("%s", line)
 			line = indent

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -42,8 +43,8 @@ const (
 type History struct {
 	Relation Relation `json:"relation"`
 	// Reason is the evidence, or why there is none. Hint may say how to get it.
-	Reason string `json:"reason"`
-	Hint   string `json:"hint,omitempty"`
+	Reason string    `json:"reason"`
+	Hint   hint.Text `json:"hint,omitzero"`
 	// Timeline and Stored are the restore point; zero if the store cannot be read.
 	Timeline object.Timeline `json:"timeline,omitzero"`
 	Stored   object.Revision `json:"stored_revision,omitempty"`
@@ -55,7 +56,7 @@ type History struct {
 // Uncompared returns the history of a survivor whose comparison failed.
 func (r Result) Uncompared(err error) *History {
 	return &History{
-		Relation: Unproven, Reason: err.Error(), Hint: fail.HintOf(err), Survived: r.Info.Revision,
+		Relation: Unproven, Reason: err.Error(), Hint: fail.AdviceOf(err), Survived: r.Info.Revision,
 	}
 }
 

@@ -106,7 +106,7 @@ func TestCompare(t *testing.T) {
 	}
 	recordWords(t, c, stored, id.Recipient(), "c -a d e") // revisions 4 to 7
 	if h := early.Compare(t.Context(), stored, nil, nil); h.Relation != Unproven || h.Winner != "" ||
-		!strings.Contains(h.Hint, "--identity") {
+		!strings.Contains(h.Hint.String(), "--identity") {
 		t.Errorf("without an identity: %+v", h)
 	}
 	for _, want := range []struct {

@@ -101,7 +101,7 @@ func TestJudge(t *testing.T) {
 			}
 			err = v.refuse()
 			if c.refused == "" && err != nil || c.refused != "" && (fail.ExitCode(err) != fail.Unsafe ||
-				!strings.Contains(err.Error(), c.refused) || fail.HintOf(err) == "") {
+				!strings.Contains(err.Error(), c.refused) || fail.AdviceOf(err).IsZero()) {
 				t.Errorf("got %v, want %q", err, c.refused)
 			}
 		})
@@ -119,8 +119,8 @@ func snapshotOf(n int) *Directory {
 func TestCondition(t *testing.T) {
 	v, err := judge([]*Directory{dirOf(3, 1, 2, 9), dirOf(3, 2, 2, 10)}, nil)
 	if err != nil || !strings.Contains(v.Proof(), lastStates) ||
-		!strings.Contains(fail.HintOf(v.refuse()), lastStates) {
-		t.Errorf("%s; %s; %v", v.Proof(), fail.HintOf(v.refuse()), err)
+		!strings.Contains(fail.AdviceOf(v.refuse()).String(), lastStates) {
+		t.Errorf("%s; %s; %v", v.Proof(), fail.AdviceOf(v.refuse()).String(), err)
 	}
 }
 

@@ -179,7 +179,7 @@ func (h *History) Print(page *term.Page) {
 	} else {
 		printWrapped(page, text, h.Reason)
 	}
-	if h.Hint != "" {
+	if !h.Hint.IsZero() {
 		printWrapped(page, "To compare them: %s", h.Hint)
 	}
 }

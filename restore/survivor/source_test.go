@@ -240,7 +240,7 @@ func TestWALDirOfFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Examine(t.Context(), Options{From: []Source{{Path: file, WALDir: "/wal"}}, To: file + ".new"})
-	if fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.HintOf(err), "--wal-dir") {
+	if fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.AdviceOf(err).String(), "--wal-dir") {
 		t.Errorf("got %v", err)
 	}
 }

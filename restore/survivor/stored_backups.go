@@ -55,8 +55,8 @@ func (c *Case) openStore(ctx context.Context, all []*Directory) *storedBackups {
 
 func (s *storedBackups) note(err error) {
 	text := fmt.Sprintf("the store's backups were not used: %v", err)
-	if fail.HintOf(err) != "" {
-		text += "; " + fail.HintOf(err)
+	if !fail.AdviceOf(err).IsZero() {
+		text += "; " + fail.AdviceOf(err).String()
 	}
 	if !errors.Is(err, point.ErrNone) && !slices.Contains(s.harmed.Unused, text) {
 		s.harmed.Unused = append(s.harmed.Unused, text)

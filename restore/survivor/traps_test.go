@@ -182,7 +182,7 @@ func TestRefuseInPlace(t *testing.T) {
 func wantV2(t *testing.T, path, text string) {
 	t.Helper()
 	_, err := recoverFrom(t, path)
-	if fail.ExitCode(err) != fail.Wanting || fail.HintOf(err) != v2Hint ||
+	if fail.ExitCode(err) != fail.Wanting || fail.AdviceOf(err).String() != v2Hint ||
 		!strings.Contains(err.Error(), text) {
 		t.Errorf("%s: got %v, want %q", path, err, text)
 	}

@@ -194,7 +194,7 @@ func TestGuardOverTime(t *testing.T) {
 		err := Guard(Policy{Last: 3}, ds, at, nil, false)
 		// The new policy and the minimums would have kept up to six of them 8 days ago.
 		if err == nil && lost > overdueMax+6 || err != nil &&
-			(lost <= overdueMax || fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "") {
+			(lost <= overdueMax || fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero()) {
 			t.Fatalf("policy %v became last 3: %d old ones would be removed: %v", p, lost, err)
 		}
 		if err != nil {
@@ -215,8 +215,8 @@ func TestGuardClock(t *testing.T) {
 	p := Policy{Last: 2}
 	behind := now.Add(-20 * 24 * time.Hour)
 	err := Guard(p, Apply(p, items, behind, nil), behind, nil, true)
-	if fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) != "set this machine's clock" {
-		t.Errorf("%v (hint %q), want it refused for the clock", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).String() != "set this machine's clock" {
+		t.Errorf("%v (hint %q), want it refused for the clock", err, fail.AdviceOf(err).String())
 	}
 	if err := Guard(p, Apply(p, items, now, nil), now, nil, true); err != nil {
 		t.Errorf("with the right clock: %v", err)

@@ -32,9 +32,9 @@ func TestConfigModes(t *testing.T) {
 			continue
 		}
 		if err == nil || !strings.HasSuffix(err.Error(), want) || fail.ExitCode(err) != fail.Unsafe ||
-			fail.HintOf(err) != "chmod 0640 "+path {
+			fail.AdviceOf(err).String() != "chmod 0640 "+path {
 			t.Errorf("mode %04o: got %v (code %d, hint %q), want %s", mode, err, fail.ExitCode(err),
-				fail.HintOf(err), want)
+				fail.AdviceOf(err).String(), want)
 		}
 	}
 }

@@ -73,8 +73,8 @@ func TestSeveralEtcds(t *testing.T) {
 				}
 				_, err := cl.Etcd()
 				if err == nil || !strings.Contains(err.Error(), "etcd-events (etcd-events.service)") ||
-					fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.HintOf(err), "--etcd") {
-					t.Errorf("got %v with hint %q, want a question that names both", err, fail.HintOf(err))
+					fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.AdviceOf(err).String(), "--etcd") {
+					t.Errorf("got %v with hint %q, want a question that names both", err, fail.AdviceOf(err).String())
 				}
 				if ps := cfg.checkDaemon(); len(ps) != 1 || !strings.Contains(ps.Error(), "2 etcds") {
 					t.Errorf("the daemon says %v, want that there are two etcds", ps)

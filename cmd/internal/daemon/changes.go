@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/internal/hint"
 )
 
 // pace is how often a recorder reports its progress, and how long others wait for a silent one. It follows
@@ -103,10 +104,10 @@ func (c recording) lockSpool(loop context.Context) (unlock func()) {
 	}
 }
 
-func recordHint(err error) string {
+func recordHint(err error) hint.Text {
 	if errors.Is(err, recorder.ErrInUse) {
-		return "another stewardd on this host uses the same state directory: " +
-			"give each its own (STATE_DIRECTORY)"
+		return hint.Plain("another stewardd on this host uses the same state directory: " +
+			"give each its own (STATE_DIRECTORY)")
 	}
 	return hintOf(err)
 }

@@ -23,7 +23,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	open, outage := c.shown.openPlan(), c.storeOutage()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	in.Place = c.place
+	in.Place, in.Recover = c.place, c.health.lastSurroundings().recover
 	if c.health == nil { // otherwise, the survey judges the jobs
 		in.Jobs = status.Failing(nil, coord.Daemon{Host: c.held.host, Failing: failing}, now)
 	}

@@ -157,10 +157,12 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 		w.addPods(loop, &in)
 	}
 	report := health.Examine(in)
+	if in.Recover = w.noteSurroundings(in, report.Findings); !in.Recover.IsZero() {
+		report = health.Examine(in)
+	}
 	found := slices.Concat(report.Findings, report.Unrefuted(w.state.findings()))
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	w.state.history.Add(v)
-	w.noteSurroundings(in, found) // first, so that no new finding is shown with old advice
 	w.state.recordSurvey(v, found, in.Certificates)
 	for _, n := range w.state.takeNews() {
 		n.logTo(log)
@@ -208,8 +210,10 @@ func (w *watcher) leadsHere(v *probe.View) bool {
 
 // surroundings are what the last survey has shown about the place of the daemon.
 type surroundings struct {
-	use    recovery.Use
-	inPods bool // the members run in other pods
+	// recover names `steward recover` if that may change the cluster, and recoverHelps only if the survey has
+	// found something for it to do. The findings about backups come later, and are always such a thing.
+	recover, recoverHelps hint.Text
+	inPods                bool // the members run in other pods
 	// hadEtcd reports that any survey found a unit or a manifest of etcd here, and hasEtcd that the last did.
 	hadEtcd, hasEtcd bool
 }
@@ -235,29 +239,31 @@ func (h *healthState) lostEtcd() bool {
 	return s.hadEtcd && !s.hasEtcd
 }
 
-// noteSurroundings follows a survey.
-func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) {
+// noteSurroundings follows a survey. It returns the [health.Input.Recover] for its findings.
+func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) hint.Text {
 	s := surroundings{hasEtcd: w.machine != nil && len(w.machine.Etcds) > 0}
 	s.inPods = in.Place.Pods != nil
 	s.hadEtcd = s.hasEtcd || w.state.lastSurroundings().hadEtcd
-	if w.machine != nil {
-		s.use = recovery.UseOfRecover(in, found)
+	if w.machine != nil && recovery.Applies(in) {
+		s.recover = hint.F("as root on a master: {steward recover}")
+	}
+	// A survey reads no disk, so it cannot rule out that `steward recover` helps with a critical finding.
+	mayHelp := func(f health.Finding) bool {
+		return f.Severity == health.Critical && health.HasTrait(f.Kind, health.TraitRecoverable)
+	}
+	if slices.ContainsFunc(found, mayHelp) || recovery.Helps(in, found) {
+		s.recoverHelps = s.recover
 	}
 	w.state.around.Store(&s)
-}
-
-// firstAdvice returns the advice of a finding for the pages. h can be nil.
-func (h *healthState) firstAdvice(f health.Finding) hint.Text {
-	return recovery.FirstAdvice(f, h.lastSurroundings().use, hint.F("as root on a master: {steward recover}"))
+	return s.recoverHelps
 }
 
 // oneCommand returns the advice of a finding for a message, which leaves any choice between commands to
 // `steward health`. h can be nil.
 func (h *healthState) oneCommand(f health.Finding) string {
-	next := h.firstAdvice(f).Parsed()
-	n := len(next.Lines())
-	if n == 1 || n == 0 && h.lastSurroundings().inPods && !next.IsZero() {
-		return next.String()
+	n := len(f.Next.Lines())
+	if n == 1 || n == 0 && h.lastSurroundings().inPods && !f.Next.IsZero() {
+		return f.Next.String()
 	}
 	return hint.F("{steward health}").String()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/hint"
 )
 
 // TestHealthNews checks that a finding is reported when it appears, becomes worse and is resolved, and never
@@ -29,7 +30,7 @@ func TestHealthNews(t *testing.T) {
 	}
 	quota := health.Finding{
 		Kind: "quota", Severity: health.Warning, Member: "m1", Text: "it is full",
-		Evidence: "80 %", Next: "steward defrag",
+		Evidence: "80 %", Next: hint.Plain("steward defrag"),
 	}
 	worse := quota
 	worse.Severity = health.Critical

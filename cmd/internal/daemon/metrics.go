@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/version"
 )
 
@@ -261,10 +262,5 @@ func (e etcdError) Unwrap() error { return e.error }
 // kindLabel returns a kind of store error as a label: "access-denied".
 func kindLabel(k store.Kind) string { return strings.ReplaceAll(string(k), " ", "-") }
 
-// hintOf returns the next step after err, or "".
-func hintOf(err error) string {
-	if h := fail.HintOf(err); h != "" {
-		return h
-	}
-	return store.HintFor(err)
-}
+// hintOf returns the next step after err, if there is one.
+func hintOf(err error) hint.Text { return fail.AdviceOf(err).Or(store.HintFor(err)) }

@@ -223,7 +223,7 @@ func TestReason(t *testing.T) {
 	}{
 		{errors.New("x"), "other", ""},
 		{etcdError{fail.Hint(errors.New("refused connection"), "look at etcd")}, "etcd", "look at etcd"},
-		{etcdError{fmt.Errorf("upload: %w", denied)}, "store-access-denied", store.HintFor(denied)},
+		{etcdError{fmt.Errorf("upload: %w", denied)}, "store-access-denied", store.HintFor(denied).String()},
 		{etcdError{fail.Refused(errors.New("another cluster"), "no")}, "refused", "no"},
 		{etcdError{&os.PathError{Op: "write", Err: syscall.ENOSPC}}, "disk-full", ""},
 		{etcdError{&os.PathError{Op: "open", Err: syscall.EACCES}}, "permission", ""},
@@ -234,7 +234,7 @@ func TestReason(t *testing.T) {
 		if got := reason(c.err); got != c.reason {
 			t.Errorf("reason of %v: got %s, want %s", c.err, got, c.reason)
 		}
-		if got := hintOf(c.err); got != c.hint {
+		if got := hintOf(c.err); got.String() != c.hint {
 			t.Errorf("hint of %v: got %q, want %q", c.err, got, c.hint)
 		}
 	}

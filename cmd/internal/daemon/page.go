@@ -82,7 +82,7 @@ func (h *healthState) pageFinding(f since) page.Finding {
 	}
 	return page.Finding{
 		Level: levels[f.Severity], Member: f.Member, Text: f.Text, Evidence: f.Evidence, Since: f.at,
-		Next: h.firstAdvice(f.Finding), Runbook: runbookOf(f.Finding),
+		Next: f.Next, Runbook: runbookOf(f.Finding),
 	}
 }
 

@@ -219,11 +219,12 @@ func (h *healthState) votersDown() (all []notify.Problem) {
 			continue
 		}
 		f := health.Finding{
-			Kind: "unreachable", Severity: health.Warning, Next: hint.F("on its host: {steward doctor}").String(),
+			Kind: "unreachable", Severity: health.Warning, Next: hint.F("on its host: {steward doctor}"),
 		}
 		if h.lastSurroundings().inPods {
-			f.Next = host.LogOfPod(agreed.NameOf(m.ID)).String()
+			f.Next = host.LogOfPod(agreed.NameOf(m.ID))
 		}
+		f.Next = h.lastSurroundings().recoverHelps.Or(f.Next)
 		all = append(all, notify.Problem{
 			Kind: memberDown, Subject: agreed.NameOf(m.ID), Text: "this voter is down: " + h.view.State().String(),
 			Next: h.oneCommand(f), Warning: true, After: patience,

@@ -20,6 +20,7 @@ import (
 	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/forge"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	restore "etcd-steward/restore/cluster"
 )
@@ -103,7 +104,7 @@ func (c *onCall) round(p *plan.Status, found ...health.Kind) string {
 			case health.HistoryBreak:
 				held.backup.Breaks = []string{"another history"}
 			default:
-				members = append(members, health.Finding{Kind: k, Severity: health.Critical, Next: "steward recover"})
+				members = append(members, health.Finding{Kind: k, Severity: health.Critical, Next: hint.Plain("steward recover")})
 			}
 		}
 		s.storeAnswered(held)

@@ -158,9 +158,9 @@ func (s *standbyState) record(status standby.Status, err error, log *slog.Logger
 	}
 }
 
-func standbyHint(err error) string {
+func standbyHint(err error) hint.Text {
 	if errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EACCES) {
-		return hint.F("standby.dir must belong to the daemon's user; outside /var/lib/steward it also needs ReadWritePaths= in a drop-in ({systemctl edit stewardd})").String()
+		return hint.F("standby.dir must belong to the daemon's user; outside /var/lib/steward it also needs ReadWritePaths= in a drop-in ({systemctl edit stewardd})")
 	}
 	return hintOf(err)
 }

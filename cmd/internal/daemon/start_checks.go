@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ func checkDirectory(dir string, err error) error {
 	}
 	next := hint.F(allowDirectory, daemonUser(), dir, `[Service]\nReadWritePaths="%s"\n`)
 	if !isService() && os.Geteuid() != 0 { // an ordinary user has no unit to change
-		next = hint.Plain(cmp.Or(store.HintFor(err), "set --store to a directory that you can write to"))
+		next = store.HintFor(err).Or(hint.Plain("set --store to a directory that you can write to"))
 	}
 	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err), next)
 }

@@ -238,7 +238,7 @@ func (h *healthState) printDetails(page *term.Page, f health.Finding) {
 	if f.Evidence != "" {
 		page.Line("  evidence: %s", f.Evidence)
 	}
-	if f.Next != "" {
-		page.Line("  next: %s", h.firstAdvice(f))
+	if !f.Next.IsZero() {
+		page.Line("  next: %s", f.Next)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -115,7 +116,7 @@ func TestStatusPage(t *testing.T) {
 	v.Answers[2].Err = errors.New("silent")
 	h.recordSurvey(v, []health.Finding{{
 		Kind: "unreachable", Severity: health.Warning, Member: "m3\x1b[31m",
-		Text: "it does not answer", Evidence: "silent", Next: "steward health",
+		Text: "it does not answer", Evidence: "silent", Next: hint.Plain("steward health"),
 	}}, nil)
 	got := page()
 	for _, want := range []string{

@@ -77,7 +77,7 @@ func TestLoopbackURLs(t *testing.T) {
 		want := fmt.Sprintf(
 			"steward member update m%d http://127.0.0.%d:%s --client-url http://127.0.0.%[2]d:%[4]s", i+1,
 			i+2, peer, client)
-		if f.Next != want {
+		if f.Next.String() != want {
 			t.Errorf("got  %s\nwant %s", f.Next, want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestPeerURLUnreached(t *testing.T) {
 	got := seenKinds(t, "http://127.0.0.1:"+client, 1)
 	if f := got["peer-unreachable"]; len(f) != 1 || f[0].Member != "m1" ||
 		!strings.Contains(f[0].Evidence, "http://127.0.0.1:1: ") ||
-		!strings.Contains(f[0].Next, "steward member update m1 http://ADDRESS:2380") {
+		!strings.Contains(f[0].Next.String(), "steward member update m1 http://ADDRESS:2380") {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -73,17 +72,17 @@ func refusal(v *probe.View, command string) error {
 func accepted(t *testing.T, name string, in Input) (commands int) {
 	t.Helper()
 	for _, f := range Judge(in) {
-		if f.Next == "" {
+		if f.Next.IsZero() {
 			t.Fatalf("%s: %s says nothing of what to do", name, f.Kind)
 		}
-		if got := strings.Count(f.Next, "steward "); got != len(f.Commands) {
+		if got := strings.Count(f.Next.String(), "steward "); got != len(f.Commands) {
 			t.Errorf("%s: %s: %d commands of %d are found in %q", name, f.Kind, len(f.Commands), got, f.Next)
 		}
 		for _, command := range f.Commands {
 			if f.Cause == CauseSplitBrain { // it is for the other cluster, on which TestSplitBrain types it
 				continue
 			}
-			if err := refusal(in.View, command); err != nil {
+			if err := refusal(in.View, command.String()); err != nil {
 				t.Errorf("%s: %s advises what is refused: %s: %v", name, f.Kind, command, err)
 			}
 			commands++
@@ -120,15 +119,15 @@ func TestAdviceIsAccepted(t *testing.T) {
 func TestCommandsQuoteNames(t *testing.T) {
 	f := Judge(Input{Now: now, Copies: []Copy{{Name: "b; steward defrag", Err: errors.New("denied")}}})[0]
 	const want = "steward backup list --store 'b; steward defrag'"
-	if f.Next != want || len(f.Commands) != 1 || f.Commands[0] != want {
+	if f.Next.String() != want || len(f.Commands) != 1 || f.Commands[0].String() != want {
 		t.Errorf("%q has the commands %q", f.Next, f.Commands)
 	}
 }
 
 func TestCommandsKeepChains(t *testing.T) {
 	const chain = "steward setup && steward backup prune"
-	got := commandLines(hint.Parse("here: " + chain + "; steward health"))
-	if !slices.Equal(got, []string{chain, "steward health"}) {
+	got := commandLines(hint.F("here: {steward setup} && {steward backup prune}; {steward health}"))
+	if len(got) != 2 || got[0].String() != chain || got[1].String() != "steward health" {
 		t.Errorf("got %q", got)
 	}
 }

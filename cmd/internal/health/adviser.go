@@ -104,22 +104,22 @@ var (
 func steps(all ...hint.Text) hint.Text { return hint.Join("; ", all...) }
 
 // when returns a command under a condition, or nothing without a command.
-func when(condition, command string) hint.Text {
-	if command == "" {
+func when(condition string, command hint.Text) hint.Text {
+	if command.IsZero() {
 		return hint.Text{}
 	}
-	return hint.F("%s: %s", condition, hint.Parse(command))
+	return hint.F("%s: %s", condition, command)
 }
 
 // firstStep returns what must be done before a change that is refused now.
 func (w *adviser) firstStep() hint.Text {
 	next := w.advice.Next()
-	all := hint.Parse(next).Steps()
+	all := next.Steps()
 	if len(all) > 0 && all[0].Condition == "" && all[0].Do.Has("member replace", "member remove") {
 		// Only its operator knows whether that member will come back.
 		return when("start etcd on every member; if one is permanently lost", next)
 	}
-	return hint.Parse(next).Or(inAMinute)
+	return next.Or(inAMinute)
 }
 
 // refill returns what to do about the first voter that is missing.
@@ -144,7 +144,7 @@ func (w *adviser) ifLost(id uint64) hint.Text {
 	if w.minority { // no change of members is accepted from here
 		return hint.Text{}
 	}
-	return when("if it is permanently lost", cmp.Or(w.advice.Lost(id), w.advice.Next())).Or(inAMinute)
+	return when("if it is permanently lost", w.advice.Lost(id).Or(w.advice.Next())).Or(inAMinute)
 }
 
 // ifLeft returns the removal of a further etcd's member whose host has left the main cluster: installers
@@ -175,7 +175,7 @@ func (w *adviser) askOurs() hint.Text {
 // readvertise returns how a member gets a client URL that leads to it.
 func (w *adviser) readvertise(id uint64) hint.Text {
 	m, _ := w.agreed.Member(id)
-	return hint.Parse(w.advice.Readvertise(id)).Or(
+	return w.advice.Readvertise(id).Or(
 		hint.F("on its host, set --advertise-client-urls to %s and restart etcd", m.AtPeer()))
 }
 
@@ -185,11 +185,11 @@ func (w *adviser) allowed(command hint.Text, gates []membership.Gate) hint.Text 
 	if len(gates) == 0 {
 		return command
 	}
-	if w.advice.Next() != "" {
+	if !w.advice.Next().IsZero() {
 		return w.firstStep()
 	}
 	if i := slices.IndexFunc(gates, func(g membership.Gate) bool { return !g.Force }); i >= 0 {
-		return hint.Parse(gates[i].Safe)
+		return gates[i].Safe
 	}
 	return hint.F("{%s --force %s}", command, "the health check advises it")
 }
@@ -234,7 +234,7 @@ func (w *adviser) shrink(a *probe.Answer) hint.Text {
 	if full && (!compact.IsZero() || hasFreePages(a)) {
 		defrag = w.allowed(hint.F("{steward defrag}"), defragGates(w.view))
 	}
-	if compact.String() == defrag.String() {
+	if compact.Equal(defrag) {
 		defrag = hint.Text{} // both wait for the same
 	}
 	if compact.IsZero() && defrag.IsZero() {
@@ -262,8 +262,7 @@ func (w *adviser) disarm() hint.Text {
 	gates := disarmGates(w.view)
 	for _, m := range w.agreed.Members {
 		if len(gates) > 0 && !m.Learner && w.view.ByID(m.ID) == nil {
-			way := cmp.Or(w.advice.Lost(m.ID),
-				w.advice.Differing(m.ID, "the alarm cannot be disarmed without it"))
+			way := w.advice.Lost(m.ID).Or(w.advice.Differing(m.ID, "the alarm cannot be disarmed without it"))
 			return steps(hint.F("start etcd on %s", w.name(m.ID)), when("if it is permanently lost", way))
 		}
 	}
@@ -290,8 +289,7 @@ func nospaceGates(v *probe.View) []membership.Gate {
 
 // withoutStore adapts advice to a machine without a store. A new machine then joins by itself, and a restore
 // takes a file. Setup comes only before the steps that cannot do without it.
-func (j *judge) withoutStore(advice hint.Text) hint.Text {
-	next := advice.Parsed() // membership gives its advice as strings
+func (j *judge) withoutStore(next hint.Text) hint.Text {
 	var all []hint.Step
 	ready := next.Has("setup")
 	for _, step := range next.Steps() {
@@ -309,11 +307,7 @@ func (j *judge) withoutStore(advice hint.Text) hint.Text {
 			Condition: "if you only have a snapshot file", Do: hint.F("{steward restore plan --from-file FILE}"),
 		})
 	}
-	adapted := hint.Remedy(all...)
-	if adapted.String() == advice.String() {
-		return advice // with only the commands that its author has named
-	}
-	return adapted
+	return hint.Remedy(all...)
 }
 
 // onNewMachine returns a step that the joining machine takes by itself, with the help of the member at url.

@@ -32,9 +32,9 @@ func TestWithoutStore(t *testing.T) {
 		accepted(t, string(c.kind), in)
 		all := Judge(in)
 		if !slices.ContainsFunc(all, func(f Finding) bool {
-			return f.Kind == c.kind && strings.HasPrefix(f.Next, c.first) &&
-				strings.HasSuffix(f.Commands[len(f.Commands)-1], c.last) &&
-				!strings.Contains(f.Next, "setup")
+			return f.Kind == c.kind && strings.HasPrefix(f.Next.String(), c.first) &&
+				strings.HasSuffix(f.Commands[len(f.Commands)-1].String(), c.last) &&
+				!strings.Contains(f.Next.String(), "setup")
 		}) {
 			t.Errorf("want %s with %q ... %q, got %s", c.kind, c.first, c.last, list(all))
 		}

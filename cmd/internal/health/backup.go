@@ -17,7 +17,7 @@ type Backup struct {
 	Configured bool
 	Store      string
 	Err        error // why the store or its repository cannot be read
-	Hint       string
+	Hint       hint.Text
 	// Outage is nil unless the store fails this machine's stewardd.
 	Outage *Outage
 	// Read is when the store was read for the fields below; zero: just now, or never if Err is set.
@@ -62,7 +62,8 @@ type Backup struct {
 	// Refusal is why a restore without further flags would not use some backups; nil: it would.
 	Refusal *Refusal
 	// Unpruned is why retention is not applied, and UnprunedNext the remedy; empty: it is applied.
-	Unpruned, UnprunedNext string
+	Unpruned     string
+	UnprunedNext hint.Text
 
 	// Recording reports that a change log is kept. Every change until Through is in the store.
 	Recording       bool
@@ -288,7 +289,7 @@ func (b backupJudge) judgeUpkeep() {
 	if b.Unpruned != "" {
 		b.add(Warning, "retention", 0, draft{
 			Text: "retention is not applied: the store grows without limit", Evidence: b.Unpruned,
-			Next: hint.Parse(b.UnprunedNext),
+			Next: b.UnprunedNext,
 		})
 	}
 	if b.PausedUntil.After(b.Now) {

@@ -110,9 +110,9 @@ type Outage struct {
 	// Since is the last moment at which it knows that something was stored.
 	Since time.Time `json:"since"`
 	// AtLeast reports that it has never reached the store, and that Since is its first attempt.
-	AtLeast bool   `json:"at_least,omitempty"`
-	Error   string `json:"error"`
-	Next    string `json:"next,omitempty"`
+	AtLeast bool      `json:"at_least,omitempty"`
+	Error   string    `json:"error"`
+	Next    hint.Text `json:"next,omitzero"`
 }
 
 const storeFails Kind = "backup-store"
@@ -122,7 +122,7 @@ func nothingStored(since string) string { return "nothing has been stored since 
 // judgeStore reports a store that fails this command or the daemon. Only the daemon knows the consequence:
 // a command that cannot read the store may just lack the keys.
 func (b backupJudge) judgeStore() {
-	d := draft{Text: "the backups cannot be read", Next: hint.Parse(b.Hint), Cause: CauseUnstored}
+	d := draft{Text: "the backups cannot be read", Next: b.Hint, Cause: CauseUnstored}
 	if b.Err != nil {
 		d.Evidence, d.NotReady = b.Err.Error(), "store: "+b.Err.Error()
 	}
@@ -133,7 +133,7 @@ func (b backupJudge) judgeStore() {
 		d.Cause = ""
 	case b.Err == nil && b.lastStored().After(o.Since) && b.Read.Sub(b.Through) <= b.Lag:
 		d.Text, d.Evidence = "this machine's stewardd cannot use the store", o.Error
-		d.Next, d.Cause = hint.Parse(o.Next), ""
+		d.Next, d.Cause = o.Next, ""
 	default:
 		since := term.Time(o.Since)
 		if b.Err == nil && !b.lastStored().IsZero() {
@@ -141,7 +141,7 @@ func (b backupJudge) judgeStore() {
 		} else if o.AtLeast {
 			since = "at least " + since
 		}
-		d.Text, d.Evidence, d.Next = nothingStored(since)+": the store fails", o.Error, hint.Parse(o.Next)
+		d.Text, d.Evidence, d.Next = nothingStored(since)+": the store fails", o.Error, o.Next
 		if b.Err != nil && len(b.memberNames()) > 1 { // another master can have other keys, or another route
 			d.Confidence = Likely
 		}
@@ -196,7 +196,7 @@ func (j *judge) uniteUnstored() {
 			j.found[i].Cause = CauseUnstored
 		}
 		if f.Kind == "daemon-none" && f.Severity > Info && j.found[lead].Kind == recordLag {
-			j.found[lead].advise(hint.Behind(f.Remedy, f.Next))
+			j.found[lead].Next, j.found[lead].Commands = f.Next, f.Commands
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 )
 
@@ -18,7 +20,7 @@ func TestUnstored(t *testing.T) {
 		b := backedUp()
 		b.Newest, b.Through, b.Verified = since.Add(-time.Hour), since, since.Add(-time.Hour)
 		in := Input{Now: now, View: well(pick(rng, 1, 3, 5)), Backup: b}
-		outage := &Outage{Since: since, Error: denied.Error(), Next: "correct the key"}
+		outage := &Outage{Since: since, Error: denied.Error(), Next: hint.Plain("correct the key")}
 		recorder := &Recorder{Started: since.Add(-day), Through: since, Limit: 200 * time.Second}
 		remedy := outage.Next
 		switch rng.IntN(5) {
@@ -29,9 +31,9 @@ func TestUnstored(t *testing.T) {
 		case 2: // the daemon was restarted with keys that do not work, and the command has others
 			b.Outage = &Outage{Since: now, AtLeast: true, Error: outage.Error, Next: outage.Next}
 		case 3: // the store only refuses writes
-			b.Recorder, remedy = recorder, "journalctl -u stewardd"
+			b.Recorder, remedy = recorder, hint.Plain("journalctl -u stewardd")
 		case 4:
-			b.WithoutDaemon, b.Spooled, remedy = "m1", pick(rng, "", "revision 900"), "systemctl start stewardd"
+			b.WithoutDaemon, b.Spooled, remedy = "m1", pick(rng, "", "revision 900"), hint.Plain("systemctl start stewardd")
 		}
 		for range rng.IntN(6) {
 			in.Jobs = append(in.Jobs, FailingJob{
@@ -46,7 +48,7 @@ func TestUnstored(t *testing.T) {
 		}
 		lead, ok := Unstored(found)
 		if !ok || !strings.HasPrefix(lead.Text, "nothing has been stored since "+term.Time(since)) ||
-			!strings.Contains(lead.Next, remedy) {
+			!strings.Contains(lead.Next.String(), remedy.String()) {
 			t.Fatalf("want %s and %q first, got %+v of %s", term.Time(since), remedy, lead, list(found))
 		}
 		for _, f := range found {
@@ -89,7 +91,7 @@ func TestUnstoredWithoutEtcd(t *testing.T) {
 		b.WithoutDaemon = pick(rng, "", "m1")
 		in := Input{
 			Now: now, Backup: b, View: pick(rng, lost(well(3), 1, 2, 3), leaderless(lost(well(3), 2, 3))),
-			Obstacle: pick(rng, nil, &Obstacle{Text: "the disk is full"}),
+			Obstacle: pick(rng, nil, &host.Cause{Text: "the disk is full"}),
 			Jobs: []FailingJob{
 				{Host: "m1", Job: "snapshot", Since: since, Reason: pick(rng, "etcd", "store-access-denied")},
 			},

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/pki/check"
 )
@@ -91,7 +92,7 @@ var backupCases = []judgeCase{
 		[]finding{{Info, "backup-not-configured", "", "no store", "--store"}},
 	},
 	{"the store is away", func(in *Input) {
-		in.Backup = &Backup{Configured: true, Err: errors.New("no route"), Hint: "check the network"}
+		in.Backup = &Backup{Configured: true, Err: errors.New("no route"), Hint: hint.Plain("check the network")}
 	}, []finding{{Warning, "backup-store", "", "no route", "check the network"}}},
 	{
 		"a newer history", func(in *Input) { in.Backup.Newer = errors.New("origin/2") },
@@ -243,7 +244,7 @@ var backupCases = []judgeCase{
 		[]finding{{Critical, HistoryBreak, "", "that m3 reaches", "on purpose: steward backup create --adopt"}},
 	},
 	{
-		"no retention", func(in *Input) { in.Backup.Unpruned, in.Backup.UnprunedNext = "denied", "allow it" },
+		"no retention", func(in *Input) { in.Backup.Unpruned, in.Backup.UnprunedNext = "denied", hint.Plain("allow it") },
 		[]finding{{Warning, "retention", "", "denied", "allow it"}},
 	},
 	{

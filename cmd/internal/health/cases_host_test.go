@@ -49,15 +49,16 @@ var hostCases = []judgeCase{
 	{
 		"earlier data",
 		func(in *Input) {
-			in.Examined = host.Examined{Doubt: "etcd.bak has data", DoubtNext: hint.Plain("bring it back")}
+			in.Examined = host.Examined{Doubt: &host.Cause{Text: "etcd.bak has data", Remedy: hint.List("bring it back")}}
 		},
 		[]finding{{Critical, "began-empty", "", "etcd.bak", "bring it back"}},
 	},
 	{
 		"an etcd that keeps ending",
 		func(in *Input) {
-			in.Examined.Faults = []host.Fault{
-				{Member: "m1", Text: "it has ended twice", Evidence: "exit code 137", Next: hint.Plain("raise the limit")},
+			in.Examined.Member = "m1"
+			in.Examined.Faults = []host.Cause{
+				{Text: "it has ended twice", Output: "exit code 137", Remedy: hint.List("raise the limit")},
 			}
 		},
 		[]finding{{Warning, "member-fault", "m1", "exit code 137", "raise the limit"}},
@@ -65,7 +66,7 @@ var hostCases = []judgeCase{
 	{
 		"a crashing API server",
 		func(in *Input) {
-			in.Examined.ControlPlane = &host.Fault{Text: "it crashes", Evidence: "no file", Next: hint.Plain("mount it")}
+			in.Examined.ControlPlane = &host.Cause{Text: "it crashes", Output: "no file", Remedy: hint.List("mount it")}
 		},
 		[]finding{{Warning, "control-plane", "", "no file", "mount it"}},
 	},

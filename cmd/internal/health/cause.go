@@ -2,8 +2,10 @@ package health
 
 import (
 	"slices"
+	"strings"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
 // A Cause is shared by findings that one remedy ends. Screens show them as one.
@@ -21,32 +23,17 @@ const (
 	causeNoQuorum   Cause = "no quorum"
 )
 
-// An Obstacle keeps this machine's etcd from starting.
-type Obstacle struct {
-	Text string // one clause
-	// LastError is from the journal of a service that etcd needs; "" if that has none.
-	LastError string
-	Next      hint.Text
-	// Expired reports that an expired certificate is behind it.
-	Expired bool
-	// Manual reports that only a person can remove it.
-	Manual bool
-}
-
-func (o Obstacle) evidence() string {
-	if o.LastError == "" {
-		return o.Text
-	}
-	return o.Text + "; its last error: " + o.LastError
-}
-
 // unite gives one cause and its remedy to the findings that have it already, and to those of some kinds.
 // Their own advice would treat a symptom, and could contradict the remedy.
 func (j *judge) unite(cause Cause, next hint.Text, symptoms ...Kind) {
+	covering := j.Recover
+	if cause == CauseObstacle && j.Obstacle.ID != host.AddressChanged { // only a person removes it
+		covering = hint.Text{}
+	}
 	for i, f := range j.found {
 		if f.Cause == cause || slices.Contains(symptoms, f.Kind) {
 			f.Cause = cause
-			f.advise(next)
+			f.advise(next, covering)
 			j.found[i] = f
 		}
 	}
@@ -71,8 +58,8 @@ func (j *judge) uniteCauses() {
 		recovery = hint.F("restart nothing: {steward tls recover --kubernetes}")
 	}
 	switch o := j.Obstacle; {
-	case o != nil && !o.Expired:
-		j.unite(CauseObstacle, o.Next, silence...)
+	case o != nil && o.ID != host.KubeletExpired:
+		j.unite(CauseObstacle, o.Next(), silence...)
 		j.unite(CauseExpired, recovery)
 	case o != nil, j.showsExpired():
 		j.unite(CauseExpired, recovery, silence...)
@@ -80,7 +67,7 @@ func (j *judge) uniteCauses() {
 		j.unite(CauseExpired, recovery)
 	}
 	if j.Surplus != nil { // they would advise replacing the member
-		j.unite(causeSurplus, j.Surplus.Next, "unreachable", "never-started", "fault-tolerance", "endpoint")
+		j.unite(causeSurplus, j.Surplus.Next(), "unreachable", "never-started", "fault-tolerance", "endpoint")
 	}
 	j.keepForcedOut()
 	j.uniteCutOff()
@@ -106,27 +93,33 @@ var symptoms = []Kind{
 	"peer-unreachable", "lag", "slow-fsync", "slow-commit",
 }
 
-// faults judges what this machine shows about its own etcd. The fault that leads takes the severity of its
-// symptoms, and gives them its remedy.
+// faults judges what this machine shows about its own etcd. The one that is the obstacle takes the severity
+// of its symptoms, and gives them its remedy.
 func (j *judge) faults() {
 	for _, fault := range j.Examined.Faults {
 		severity, kind := Warning, Kind("member-fault")
-		d := draft{Member: fault.Member, Text: fault.Text, Evidence: fault.Evidence, Next: fault.Next}
-		if fault.IsSlowDisk {
+		d, leads := draftOf(&fault), j.Obstacle.Is(fault)
+		d.Member = j.Examined.Member
+		if fault.ID == host.SlowDisk {
 			kind = "slow-fsync"
 		}
 		for i, f := range j.found {
-			isOwn := f.MemberID == "" || f.Member == fault.Member
-			if fault.Leads && isOwn && f.Severity > Info && slices.Contains(symptoms, f.Kind) {
+			isOwn := f.MemberID == "" || f.Member == d.Member
+			if leads && isOwn && f.Severity > Info && slices.Contains(symptoms, f.Kind) {
 				severity, j.found[i].Cause = max(severity, f.Severity), CauseObstacle
 			}
 		}
-		if fault.Leads {
+		if leads {
 			d.Cause = CauseObstacle
 		}
 		j.add(severity, kind, 0, d)
 	}
 	if f := j.Examined.ControlPlane; f != nil {
-		j.add(Warning, "control-plane", 0, draft{Text: f.Text, Evidence: f.Evidence, Next: f.Next})
+		j.add(Warning, "control-plane", 0, draftOf(f))
 	}
+}
+
+func draftOf(c *host.Cause) draft {
+	evidence := slices.DeleteFunc([]string{c.Output, c.File, c.Likely}, func(s string) bool { return s == "" })
+	return draft{Text: c.Text, Evidence: strings.Join(evidence, "; "), Next: c.Next()}
 }

@@ -106,7 +106,7 @@ func (j *judge) certificate(where string, member uint64, c *x509.Certificate, fo
 	} else if p.Fails {
 		text = " has expired"
 	}
-	f := draft{Text: what + text, Next: hint.Parse(p.Next), Evidence: fmt.Sprintf("%q, %s, %s %s",
+	f := draft{Text: what + text, Next: p.Next, Evidence: fmt.Sprintf("%q, %s, %s %s",
 		cmp.Or(c.Subject.CommonName, c.Subject.String()), where, moment, at.UTC().Format(time.RFC3339))}
 	if f.Next.Has("tls rotate") && !allVote(j.View) {
 		if f.Next = hint.F("on the machine that holds it: {steward tls issue}"); c.IsCA {

@@ -13,7 +13,7 @@ func TestLateMemberList(t *testing.T) {
 	v := leaderless(lost(well(3), 2, 3))
 	v.Answers[0].Members = nil
 	got := Judge(Input{Now: now, View: v})
-	advisesBackups := func(f Finding) bool { return strings.Contains(f.Next, "restore plan") }
+	advisesBackups := func(f Finding) bool { return strings.Contains(f.Next.String(), "restore plan") }
 	if !has(got, finding{Critical, QuorumLost, "", "no quorum", "restore survivor"}) ||
 		slices.ContainsFunc(got, advisesBackups) {
 		t.Errorf("got %s", list(got))

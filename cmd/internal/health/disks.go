@@ -44,7 +44,9 @@ const recently = 2 * time.Minute
 // that takes an earlier survey, or a member that has just started.
 func (j *judge) slowSyncs(a *probe.Answer) {
 	before := j.History.metrics(a.MemberID, j.Now.Add(-recently))
-	isOwn := func(f host.Fault) bool { return f.IsSlowDisk && f.Member == j.name(a.MemberID) }
+	isOwn := func(c host.Cause) bool {
+		return c.ID == host.SlowDisk && j.Examined.Member == j.name(a.MemberID)
+	}
 	isUndated := before.Started.IsZero() && j.Now.Sub(a.Metrics.Started) > recently
 	if isUndated || slices.ContainsFunc(j.Examined.Faults, isOwn) {
 		return

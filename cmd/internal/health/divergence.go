@@ -160,9 +160,9 @@ func (j *judge) surplus() {
 
 // beganEmpty judges the signs of earlier data on this machine.
 func (j *judge) beganEmpty() {
-	if here := &j.Examined; here.Doubt != "" {
+	if doubt := j.Examined.Doubt; doubt != nil {
 		j.add(Critical, "began-empty", 0, draft{
-			Text: "the cluster began empty in place of other data", Evidence: here.Doubt, Next: here.DoubtNext,
+			Text: "the cluster began empty in place of other data", Evidence: doubt.Text, Next: doubt.Next(),
 		})
 	}
 }
@@ -177,6 +177,7 @@ func (j *judge) past() {
 			Text: "its revision went backwards: acknowledged writes were lost", Evidence: e.text,
 			Next: hint.F("if it was restored on purpose with the same cluster ID, restart everything that watches etcd; if the whole cluster lost its data: {steward restore plan}; otherwise: {steward backup create}; %s",
 				onItsHost),
+			Recoverable: true,
 		}
 		if e.kind == ClusterChanged {
 			f.Text = "the cluster ID changed"

@@ -61,25 +61,23 @@ type Finding struct {
 	MemberID string `json:"member_id,omitempty"` // in hex
 	Text     string `json:"text"`                // one clause, whose subject may be the member
 	Evidence string `json:"evidence,omitempty"`
-	// Next has the next steps, separated by "; ", each with its command last. Commands are the steward
-	// commands in it. None would be refused for the cluster as it was seen.
-	Next       string     `json:"next,omitempty"`
-	Commands   []string   `json:"commands,omitempty"`
-	Confidence Confidence `json:"confidence"`
+	// Next has the next steps, separated by "; ", each with its command last. None would be refused for the
+	// cluster as it was seen.
+	Next hint.Text `json:"next,omitzero"`
+	// Commands are steward's own in those steps, also where Next has `steward recover` in their place.
+	Commands   []hint.Text `json:"commands,omitempty"`
+	Confidence Confidence  `json:"confidence"`
 	// NotReady is the line of stewardd's /readyz. It is set only if backups are stale or cannot be restored.
 	NotReady string `json:"-"`
 	// Cause is "" unless other findings can have the same.
 	Cause Cause `json:"-"`
-	// Remedy is Next with its structure, which a stored finding has lost. Read it with [hint.Behind].
-	Remedy hint.Text `json:"-"`
 
 	check string // that must see the members to refute it; "" if none does
 }
 
-func (f *Finding) advise(next hint.Text) {
-	f.Next = next.String()
-	f.Commands = commandLines(next)
-	f.Remedy = next
+// advise gives a finding the steps to take by hand, or one command that covers them.
+func (f *Finding) advise(byHand, covering hint.Text) {
+	f.Next, f.Commands = covering.Or(byHand), commandLines(byHand)
 }
 
 // Input is what Judge judges.
@@ -102,10 +100,10 @@ type Input struct {
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
 	Forced []host.Forced
-	// Obstacle is nil unless no member answers, and the reason is known here.
-	Obstacle *Obstacle
+	// Obstacle is what keeps this machine's etcd from working, if that explains other findings.
+	Obstacle *host.Cause
 	// Surplus is set if this machine's member is down, and has writes that its running cluster lacks.
-	Surplus *Obstacle
+	Surplus *host.Cause
 	// AwaitsBackups says that the backups are about to be read, and may explain a new cluster ID.
 	AwaitsBackups bool
 	// Rejected are the programs of this machine's control plane that log that they are unauthorized.
@@ -121,6 +119,9 @@ type Input struct {
 	Owner *host.Distribution
 	// Place is this machine's, for restores that are advised.
 	Place membership.Place
+	// Recover is the caller's way to say `steward recover`, if that has something to do or to ask. Findings
+	// that it covers then name it. Without it, they have the steps to take by hand.
+	Recover hint.Text
 	// LedSince is how long ago the leader changed; 0: unknown.
 	LedSince time.Duration
 	// Examined has what only root can find out on this machine, and what could not be read there.
@@ -180,6 +181,9 @@ type draft struct {
 	Next       hint.Text
 	Confidence Confidence
 	Cause      Cause
+	// Recoverable reports that `steward recover` takes or rules out the steps of Next, although the kind
+	// lacks [TraitRecoverable].
+	Recoverable bool
 }
 
 // add adds a finding about a member; ID 0 is the cluster.
@@ -190,11 +194,15 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	} else if j.Backup != nil && !j.Backup.Configured {
 		d.Next = j.withoutStore(d.Next)
 	}
+	var covering hint.Text
+	if s > Info && (d.Recoverable || HasTrait(k, TraitRecoverable)) {
+		covering = j.Recover
+	}
 	f := Finding{
 		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
 		Confidence: cmp.Or(d.Confidence, Certain), Cause: d.Cause,
 	}
-	f.advise(d.Next)
+	f.advise(d.Next, covering)
 	if member != 0 {
 		f.MemberID = fmt.Sprintf("%016x", member)
 		f.Member = cmp.Or(f.Member, j.name(member))
@@ -209,14 +217,15 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 
 // commandLines returns steward's commands in advice. Those that && joins stay one line, since the second
 // one must not be copied alone.
-func commandLines(next hint.Text) (all []string) {
+func commandLines(next hint.Text) (all []hint.Text) {
 	for _, c := range next.Commands() {
-		switch last, joined := len(all)-1, " && "+c.String(); {
+		line := hint.F("{%s}", c.Words)
+		switch last := len(all) - 1; {
 		case c.Words[0] != "steward":
-		case last >= 0 && strings.Contains(next.String(), all[last]+joined):
-			all[last] += joined
+		case last >= 0 && strings.Contains(next.String(), all[last].String()+" && "+c.String()):
+			all[last] = hint.Join(" && ", all[last], line)
 		default:
-			all = append(all, c.String())
+			all = append(all, line)
 		}
 	}
 	return all

@@ -46,7 +46,7 @@ func TestFindings(t *testing.T) {
 			if f.Severity > Info && !wanted[f.Kind] {
 				t.Errorf("%s: found %+v as well", c.name, f)
 			}
-			if f.Text == "" || f.Next == "" || f.Confidence == "" || order(f.Kind) < 0 {
+			if f.Text == "" || f.Next.IsZero() || f.Confidence == "" || order(f.Kind) < 0 {
 				t.Errorf("%s: %+v lacks something", c.name, f)
 			}
 			if i > 0 && f.Severity > got[i-1].Severity {
@@ -73,7 +73,7 @@ func hasKind(all []finding, k Kind) bool {
 func has(all []Finding, w finding) bool {
 	for _, f := range all {
 		if f.Severity == w.severity && f.Kind == w.kind && f.Member == w.member &&
-			strings.Contains(f.Text+" "+f.Evidence, w.words) && strings.Contains(f.Next, w.next) {
+			strings.Contains(f.Text+" "+f.Evidence, w.words) && strings.Contains(f.Next.String(), w.next) {
 			return true
 		}
 	}

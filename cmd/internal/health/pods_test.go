@@ -31,8 +31,8 @@ func checkAdviceInPods(t *testing.T, name string, in Input) (kinds []Kind) {
 	t.Helper()
 	for _, f := range Judge(inPods(in, host.Pods{})) {
 		kinds = append(kinds, f.Kind)
-		advice := f.Next + "; " + f.NotReady
-		if f.Next == "" || needsMaster.MatchString(advice) || deletesVolume.MatchString(advice) {
+		advice := f.Next.String() + "; " + f.NotReady
+		if f.Next.IsZero() || needsMaster.MatchString(advice) || deletesVolume.MatchString(advice) {
 			t.Errorf("%s: %s advises %q", name, f.Kind, advice)
 		}
 		for _, pod := range namesPod.FindAllStringSubmatch(advice, -1) {

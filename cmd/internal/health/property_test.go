@@ -97,7 +97,7 @@ func TestAnyView(t *testing.T) {
 		got := Judge(in)
 		for _, f := range got {
 			kinds[f.Kind]++
-			if f.Text == "" || f.Next == "" || f.Confidence == "" || order(f.Kind) < 0 {
+			if f.Text == "" || f.Next.IsZero() || f.Confidence == "" || order(f.Kind) < 0 {
 				t.Fatalf("%+v lacks something, of %+v", f, v)
 			}
 		}

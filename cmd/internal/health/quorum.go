@@ -20,7 +20,7 @@ func (j *judge) quorum() {
 	case len(j.agreed.Members) == 0 && len(j.up) > 0 && j.agreed.Leader == 0:
 		j.add(Critical, QuorumLost, 0, draft{
 			Text: "no quorum: nothing can be written", Evidence: "no member that answers knows a leader",
-			Next: hint.Parse(j.advice.Recover()), Confidence: Likely,
+			Next: j.advice.Recover(), Confidence: Likely,
 		})
 		return
 	case len(j.agreed.Members) == 0:
@@ -28,7 +28,7 @@ func (j *judge) quorum() {
 	case !j.agreed.Quorum && !s.CanCommit():
 		f := draft{
 			Text: "no quorum: nothing can be written", Evidence: evidence,
-			Next:       hint.Parse(j.advice.Recover()).Or(checkPeers),
+			Next:       j.advice.Recover().Or(checkPeers),
 			Confidence: Likely, // members may reach each other
 		}
 		if j.isApart() {
@@ -61,13 +61,13 @@ func (j *judge) tolerance(evidence string) {
 	s, f, severity, kind := j.state, draft{Evidence: evidence}, Warning, Kind("fault-tolerance")
 	grow := func(machine string) hint.Text {
 		add := j.advice.Grow()
-		if add == "" && j.Owner != nil && j.Owner.Controller != nil { // k0s hides the other members
+		if add.IsZero() && j.Owner != nil && j.Owner.Controller != nil { // k0s hides the other members
 			add = j.Owner.Native(host.Add)
 		}
-		if add == "" {
+		if add.IsZero() {
 			return j.firstStep()
 		}
-		return hint.Step{Machine: machine, Do: hint.Parse(add)}.Text()
+		return hint.Step{Machine: machine, Do: add}.Text()
 	}
 	switch missing := s.Voters - s.Up; {
 	case s.Voters == 1:
@@ -102,6 +102,7 @@ func (j *judge) membership() {
 		case "members":
 			f.Next, f.Confidence = steps(inAMinute, when("if it persists, this member has another history",
 				j.advice.Differing(d.Member, "it has another member list"))), Likely
+			f.Recoverable = true
 			j.add(Warning, "members-differ", d.Member, f)
 		}
 	}
@@ -134,7 +135,7 @@ func (j *judge) learners() {
 		case behind > lagWarning && !moved.IsZero() && stalled >= learnerStall:
 			severity = Warning
 			f.Text = "is a learner and has made no progress for " + span(stalled)
-			f.Next = steps(onItsHost, when("or remove it", j.advice.Remove(m.ID)))
+			f.Next, f.Recoverable = steps(onItsHost, when("or remove it", j.advice.Remove(m.ID))), true
 		case age >= learnerAge:
 			severity, f.Text = Warning, "has been a learner for at least "+span(age)+", and was not promoted"
 		}

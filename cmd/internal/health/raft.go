@@ -34,13 +34,13 @@ func (j *judge) leader() {
 		}
 	}
 	if j.agreed.Leader == 0 {
-		next := hint.Parse(j.advice.Recover())
+		next := j.advice.Recover()
 		if j.isApart() || next.IsZero() {
 			next = hint.F("%s; if there is still no leader, %s", inSeconds, checkPeers)
 		}
 		j.add(Critical, NoLeader, 0, draft{
 			Text:     "no member that answers knows a leader",
-			Evidence: j.names(without), Next: next, Confidence: Likely,
+			Evidence: j.names(without), Next: next, Confidence: Likely, Recoverable: !j.isApart(),
 		})
 		return
 	}

@@ -33,7 +33,10 @@ func (j *judge) reach() {
 		}
 		evidence := j.View.Silence()
 		if j.Obstacle != nil {
-			evidence = j.Obstacle.evidence()
+			evidence = j.Obstacle.Text
+		}
+		if j.Obstacle != nil && j.Obstacle.Output != "" {
+			evidence += "; its last error: " + j.Obstacle.Output
 		}
 		j.add(Critical, NoAnswer, 0, draft{Text: "no member answers", Evidence: evidence, Next: next})
 	}
@@ -63,6 +66,7 @@ func (j *judge) reach() {
 				Evidence: strings.Join(m.PeerURLs, ", "),
 				Next: steps(hint.F("if a plan is adding it, resume that: {steward plan list}"),
 					when("otherwise", j.advice.Remove(m.ID)).Or(j.firstStep())),
+				Recoverable: true,
 			})
 		case j.minority:
 			j.add(Warning, "unreachable", m.ID, draft{
@@ -107,7 +111,7 @@ func (j *judge) endpoint(a *probe.Answer) {
 			severity, f.Text = Critical, "denies this user all requests"
 		}
 		if len(j.up) == 0 && errors.Is(a.AuthErr, probe.ErrLoginQuorum) {
-			f.Text, f.Confidence = "runs, but has no quorum to check the password", Likely
+			f.Text, f.Confidence, f.Recoverable = "runs, but has no quorum to check the password", Likely, true
 			f.Next = steps(hint.Plain("start etcd on the other members"),
 				hint.F("if that is impossible and a data directory is left, on its machine: %s", restoreSurvivor),
 				hint.F("to see more, %s", f.Next))
@@ -121,7 +125,7 @@ func (j *judge) endpoint(a *probe.Answer) {
 		j.add(Warning, "endpoint", 0, draft{
 			Member: a.Endpoint, Text: "this endpoint does not answer, and no member advertises it",
 			Evidence: a.Err.Error(), Next: steps(fail.AdviceOf(a.Err).Or(hint.Plain("check --endpoints")),
-				when("if it is no member, leave it out", j.askOurs().String())),
+				when("if it is no member, leave it out", j.askOurs())),
 		})
 	case a.Err == nil && a.ClusterID == j.agreed.ClusterID && a.Named != 0 && a.Named != a.MemberID &&
 		!j.isMisled(a.Named):
@@ -201,6 +205,7 @@ func (j *judge) peers() {
 			Evidence: a.PeerErr.Error(), Confidence: Likely,
 			Next: steps(hint.F("check its peer port and the firewall, %s", onItsHost),
 				when("if its address changed", j.advice.Readdress(a.MemberID))),
+			Recoverable: true,
 		})
 	}
 }

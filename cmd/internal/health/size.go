@@ -26,6 +26,7 @@ func (j *judge) alarms() {
 		case al.Gone:
 			severity, kind = Warning, "alarm-of-gone-member"
 			f.Text, f.Next = "an alarm of a removed member still affects the whole cluster", j.disarm()
+			f.Recoverable = true
 		case al.Kind == "NOSPACE":
 			kind = AlarmNoSpace
 			f.Text, f.Next = "the database is full: the whole cluster refuses writes", j.nospace(al.Member)

@@ -80,7 +80,7 @@ func TestSources(t *testing.T) {
 		}
 		for _, f := range got.Findings {
 			aboutTheWay := f.Kind == "auth-refused" || f.Kind == "unreachable" && source == "one member"
-			if f.Severity > Info && !aboutTheWay || destructive.MatchString(f.Text+f.Next) {
+			if f.Severity > Info && !aboutTheWay || destructive.MatchString(f.Text+f.Next.String()) {
 				t.Errorf("without %s, a healthy cluster has %+v", source, f)
 			}
 		}

@@ -162,6 +162,7 @@ func (j *judge) otherCluster(a *probe.Answer, f draft) {
 	if i >= 0 {
 		member = j.agreed.Members[i].ID
 		f.Next = j.rejoin(j.agreed.Members[i], a).Or(f.Next)
+		f.Recoverable = true
 	}
 	if j.agreed.Quorum && ours.succeeds(a) {
 		f.Member = self(a).Name
@@ -175,12 +176,12 @@ func (j *judge) otherCluster(a *probe.Answer, f draft) {
 // rejoin returns the way back for a member on whose machine another cluster answers; empty if there is none.
 func (w *adviser) rejoin(m probe.Member, a *probe.Answer) hint.Text {
 	way, ours := w.advice.Lost(m.ID), side(w.ours())
-	if way == "" {
+	if way.IsZero() {
 		return hint.Text{}
 	}
 	next := hint.F("the machine of %s runs etcd with the data of another cluster; if those are not needed: %s",
-		w.name(m.ID), hint.Parse(way))
-	if way == w.advice.Remove(m.ID) { // etcd adds no member while another one is missing
+		w.name(m.ID), way)
+	if way.Equal(w.advice.Remove(m.ID)) { // etcd adds no member while another one is missing
 		next = steps(next, hint.F("it joins again once no other member is missing; for the next step: {steward health}"))
 	}
 	if ours.succeeds(a) {

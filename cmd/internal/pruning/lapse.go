@@ -17,7 +17,8 @@ import (
 
 // A Lapse says that nothing applies the retention policy, so that the store grows without bound.
 type Lapse struct {
-	Why, Next string
+	Why  string
+	Next hint.Text
 	// Backups and Segments should have been removed by now. A new repository has none yet.
 	Backups, Segments int
 }
@@ -52,7 +53,7 @@ func Check(ctx context.Context, r *repo.Repo, c *repo.Catalog, cfg *config.Confi
 		}
 		if refused.After(since) {
 			l.Why = "nothing prunes: the store has no conditional writes, and prune.host is not set"
-			l.Next = nameOneHost().String()
+			l.Next = nameOneHost()
 			return &l, nil
 		}
 	}
@@ -61,7 +62,7 @@ func Check(ctx context.Context, r *repo.Repo, c *repo.Catalog, cfg *config.Confi
 		return nil, nil
 	}
 	why, next := advise(r, cfg, cl, denied.After(since), applied)
-	l.Why, l.Next = why, next.String()
+	l.Why, l.Next = why, next
 	if overdue {
 		l.Why += fmt.Sprintf("; %s and %s are overdue", term.Counted(l.Backups, "backup", "backups"),
 			term.Counted(l.Segments, "segment", "segments"))
@@ -145,7 +146,7 @@ func advise(r *repo.Repo, cfg *config.Config, cl *config.Cluster, denied bool, a
 ) {
 	catchUp := hint.F("{steward backup prune --allow-large}")
 	decrypts := cfg.Encryption.None || cfg.Encryption.IdentityFile != ""
-	where, command := onAnotherMachine(r, cfg)
+	where, command := Elsewhere(r, cfg)
 	elsewhere := hint.F("%s: %s", where, command)
 	switch {
 	case denied && !applied.IsZero():
@@ -174,12 +175,7 @@ func advise(r *repo.Repo, cfg *config.Config, cl *config.Cluster, denied bool, a
 func hasVerifier(r *repo.Repo) bool { return r.Trust() != nil && r.Trust().Ring.HasVerifier() }
 
 // Elsewhere returns the command that makes another machine verify and prune, and where to run it.
-func Elsewhere(r *repo.Repo, cfg *config.Config) (where, command string) {
-	where, next := onAnotherMachine(r, cfg)
-	return where, next.String() // it has all its flags
-}
-
-func onAnotherMachine(r *repo.Repo, cfg *config.Config) (where string, command hint.Text) {
+func Elsewhere(r *repo.Repo, cfg *config.Config) (where string, command hint.Text) {
 	const keys = ", with the janitor and restore roles"
 	flags := storeFlags(r, cfg)
 	byHand := hint.F("{steward backup verify --all --identity FILE %s} && {steward backup prune --yes %[1]s}",

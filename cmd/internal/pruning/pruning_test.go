@@ -145,7 +145,7 @@ func (m machine) wantLapse(after time.Duration, want string) {
 	m.Helper()
 	l, err := Check(m.Context(), m.repo, m.catalog(), m.cfg, &m.cfg.Clusters[0], time.Now().Add(after))
 	m.must(err)
-	if (l == nil) != (want == "") || l != nil && !strings.Contains(l.Why+l.Next, want) {
+	if (l == nil) != (want == "") || l != nil && !strings.Contains(l.Why+l.Next.String(), want) {
 		m.Errorf("got %+v, want %q", l, want)
 	}
 }

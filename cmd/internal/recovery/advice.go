@@ -5,56 +5,8 @@ import (
 
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/fact"
-	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
-
-// A Use says what `steward recover` can do about the findings of a checkup.
-type Use int
-
-// The uses.
-const (
-	// Useless is for a cluster that it must not change, or would find nothing to do about.
-	Useless Use = iota
-	// Allowed is for a checkup that has seen too little to rule it out, such as a daemon's survey.
-	Allowed
-	Helpful
-)
-
-// UseOfRecover judges a survey of the members, which has read neither a disk nor the store.
-func UseOfRecover(in health.Input, findings []health.Finding) Use {
-	switch {
-	case Helps(in, findings):
-		return Helpful
-	case Applies(in):
-		return Allowed
-	}
-	return Useless
-}
-
-// FirstAdvice returns what a person should do first about a finding: command, which is the caller's way to
-// say `steward recover`, or else the finding's own advice. health, the status page and messages all show it.
-func FirstAdvice(f health.Finding, use Use, command hint.Text) hint.Text {
-	own := hint.Behind(f.Remedy, f.Next)
-	switch {
-	case f.Severity == health.Info:
-	case f.Kind == health.NoAnswer && f.Cause == health.CauseObstacle && !Covers("", own):
-		// Its advice removes the reason why etcd does not start.
-	case use == Helpful && Covers(f.Kind, own),
-		use == Allowed && f.Severity == health.Critical && health.HasTrait(f.Kind, health.TraitRecoverable):
-		return command
-	}
-	return own
-}
-
-// Covers reports whether a finding's advice is something that `steward recover` would choose or rule out by
-// itself. That for a missing member names no command right after an election.
-func Covers(kind health.Kind, advice hint.Text) bool {
-	if health.HasTrait(kind, health.TraitRecoverable) {
-		return true
-	}
-	return advice.Has("member add", "member remove", "member replace", "member update", "member move-leader",
-		"restore plan", "restore run", "restore survivor", "restore kit", "tls recover", "nospace", "alarm disarm")
-}
 
 // Applies reports whether a checkup is of a cluster that `steward recover` may change.
 func Applies(in health.Input) bool {
@@ -76,7 +28,7 @@ type Outlook struct {
 	// Helps reports that it has something to do or to ask, and Repairs that it would take a step here.
 	Helps, Repairs bool
 	// Cause is the first of [Causes], if `steward recover` would leave that to a person; nil otherwise.
-	Cause *Cause
+	Cause *host.Cause
 }
 
 // Foresee makes the choice of `steward recover` with the facts that `steward health` has.
@@ -93,7 +45,7 @@ func Foresee(m Master) Outlook {
 	case action == Nothing && (len(causes) == 0 || !causes[0].IsAlarm()), action == AskLogin:
 		return Outlook{}
 	case action == Nothing, !isStep && hasLasting(causes),
-		action == Refuse && len(causes) > 0 && causes[0].rank == rankNetwork:
+		action == Refuse && len(causes) > 0 && causes[0].Rank == host.RankNetwork:
 		return Outlook{Cause: &causes[0]}
 	}
 	return Outlook{Helps: action != Refuse, Repairs: action.Weight() > 0}

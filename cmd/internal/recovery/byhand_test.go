@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"etcd-steward/internal/host"
 )
 
 // A fleet is a cluster without a store, on which a person may have begun a procedure of etcd's manual. Unlike
@@ -274,7 +276,7 @@ func (s *fleet) factsOf(m *machine) Master {
 		f.Disk.State = Damaged
 	}
 	if m.isRejected {
-		f.Ended = &Cause{Kind: OfSurroundings, ID: removedMember, Text: "it was removed"}
+		f.Ended = &host.Cause{Kind: host.OfSurroundings, ID: host.RemovedMember, Text: "it was removed"}
 	}
 	for _, o := range s.machines {
 		f.Configured = append(f.Configured, Member{Name: o.name, PeerURL: o.url()})

@@ -9,10 +9,12 @@ import (
 
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
-func fault(id string) Cause {
-	return Cause{Kind: OfSurroundings, ID: id, Text: "it has " + id, Remedy: []string{"mend " + id}}
+func fault(id string) host.Cause {
+	return host.Cause{Kind: host.OfSurroundings, ID: id, Text: "it has " + id, Remedy: []hint.Text{hint.Plain("mend " + id)}}
 }
 
 func faulty(ids ...string) func(*Master) {
@@ -23,7 +25,7 @@ func faulty(ids ...string) func(*Master) {
 	}
 }
 
-var otherScheme = Cause{Kind: OfSettings, ID: Plaintext, Text: "the list has http"}
+var otherScheme = host.Cause{Kind: host.OfSettings, ID: host.Plaintext, Text: "the list has http"}
 
 // TestCauseLeads: whatever else etcd complains about, in whatever order, a cause comes first with its remedy.
 // health leads with the same one, promises no repair, and recover neither waits nor offers a restore.
@@ -32,13 +34,13 @@ func TestCauseLeads(t *testing.T) {
 	random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	noise := append([]string{"bad-certificate", "future-revision"}, symptoms...)
 	for range 500 {
-		want := []string{SlowDisk, openFiles, Restarts, "peer-tls"}[random.IntN(4)]
+		want := []string{host.SlowDisk, host.OpenFiles, host.Restarts, "peer-tls"}[random.IntN(4)]
 		ids := append(slices.Clone(noise[random.IntN(len(noise)):]), want)
 		random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 		facts := situation{states: healthy, differs: changed(leaderless, faulty(ids...))}.facts()
 		facts[0].Findings = []health.Finding{{Severity: health.Critical, Kind: health.QuorumLost}}
 		c, outlook := Choose(facts, Wishes{}), Foresee(facts[0])
-		hasRemedy := func(c Cause) bool { return len(c.Remedy) > 0 }
+		hasRemedy := func(c host.Cause) bool { return len(c.Remedy) > 0 }
 		switch {
 		case c.Causes[0].ID != want, !hasRemedy(c.Causes[0]), slices.ContainsFunc(c.Causes[1:], hasRemedy):
 			t.Fatalf("%v: recover has %+v", ids, c.Causes)
@@ -68,14 +70,14 @@ func lastHour(typedAfter time.Duration) Wishes {
 }
 
 var diagnoses = []situation{
-	{name: "a slow disk is named", states: healthy, differs: faulty(SlowDisk), want: Nothing, says: "it has slow-disk"},
+	{name: "a slow disk is named", states: healthy, differs: faulty(host.SlowDisk), want: Nothing, says: "it has slow-disk"},
 	{
 		name: "the scheme comes before the question", states: twoDead, want: Refuse, says: "the list has http",
-		differs: func(m *Master) { m.Faults = []Cause{otherScheme} },
+		differs: func(m *Master) { m.Faults = []host.Cause{otherScheme} },
 	},
 	{
 		name: "a cluster can work with another scheme", states: healthy, want: Nothing,
-		differs: func(m *Master) { m.Faults = []Cause{otherScheme} },
+		differs: func(m *Master) { m.Faults = []host.Cause{otherScheme} },
 	},
 	{
 		name: "nobody has said that there is no leader", states: alone, differs: replies(Greeted), want: Refuse,
@@ -85,11 +87,11 @@ var diagnoses = []situation{
 		name: "a faulty manifest has its own remedy", states: []state{stopped}, want: Refuse, says: "corrected first",
 		differs: func(m *Master) {
 			m.Foreign, m.Ended = "two files", takenPort
-			m.Faults = []Cause{{Kind: OfSettings, Text: "two files"}}
+			m.Faults = []host.Cause{{Kind: host.OfSettings, Text: "two files", BarsChanges: true}}
 		},
 	},
 
-	{name: "no client gets in", states: healthy, differs: faulty(Saturated), want: Refuse, says: "cannot connect"},
+	{name: "no client gets in", states: healthy, differs: faulty(host.Saturated), want: Refuse, says: "cannot connect"},
 	{
 		name: "force-new-cluster has left two out", states: []state{running}, want: Nothing, says: "also name m2",
 		differs: func(m *Master) { m.Configured = append(m.Configured, Member{Name: "m2"}) },

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
 // Wishes are what only a person can know, and what this run has done already.
@@ -155,7 +156,7 @@ type Choice struct {
 	// LosesV2Keys reports that Loses names keys of the v2 API.
 	LosesV2Keys bool `json:"loses_v2_keys,omitempty"`
 	// Causes are why members do not work, as far as that is known.
-	Causes []Cause `json:"causes,omitempty"`
+	Causes []host.Cause `json:"causes,omitempty"`
 	// Restored says that the person's point was restored before, and how to restore it anew.
 	Restored hint.Text `json:"already_restored,omitzero"`
 	// Next is what a person can do instead of steward.

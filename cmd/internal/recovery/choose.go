@@ -183,14 +183,14 @@ func (s *scene) permitted(c Choice) Choice {
 // the correction is the way on.
 func leaveForeign(m Master, found string) Choice {
 	causes := ranked(ownCauses([]Master{m}))
-	if len(causes) > 0 && causes[0].Text == m.Foreign {
+	if len(causes) > 0 && causes[0].BarsChanges {
 		return refusal("The settings of etcd on "+m.Host+" must be corrected first.", removeCause).because(causes)
 	}
 	if len(m.Findings) > 0 { // the disk of such a machine may not have been read
 		found = "health finds: " + m.Findings[0].Text + "."
 	}
 	return refusal(fmt.Sprintf("%s steward does not change %s: %s.", found, m.Host, m.Foreign),
-		hint.Parse(m.ForeignAdvice).Or(worstAdvice(m))).because(causes)
+		m.ForeignAdvice.Or(worstAdvice(m))).because(causes)
 }
 
 func refusal(found string, next hint.Text) Choice {
@@ -202,7 +202,7 @@ func worstAdvice(m Master) hint.Text {
 	if len(m.Findings) == 0 {
 		return doctorThere
 	}
-	return hint.Parse(m.Findings[0].Next).Or(doctorThere)
+	return m.Findings[0].Next.Or(doctorThere)
 }
 
 // continuePlan comes before any diagnosis, since a plan stops things on purpose.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/hint"
 )
 
 // A situation is what the first master, or all that live, find.
@@ -235,7 +236,7 @@ var decisions = []situation{
 	{
 		name: "a finding without a repair", states: healthy, want: Refuse, says: "steward backup verify",
 		differs: func(m *Master) {
-			m.Findings = []health.Finding{{Severity: health.Critical, Next: "steward backup verify"}}
+			m.Findings = []health.Finding{{Severity: health.Critical, Next: hint.Plain("steward backup verify")}}
 		},
 	},
 }

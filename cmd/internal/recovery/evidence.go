@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
 // evidenced is the rule for every step that a diagnosis has led to. A step that loses nothing may be tried.
@@ -20,13 +21,13 @@ func (s *scene) evidenced(c Choice) Choice {
 		return c
 	}
 	var hindered []Master
-	var causes []Cause
+	var causes []host.Cause
 	for _, m := range s.masters {
 		cause := s.hindrance(m, c)
 		if cause != nil {
 			hindered = append(hindered, m)
 			causes = appendCause(causes, m, cause)
-			causes[len(causes)-1].rank = cmp.Or(cause.rank, rankStart)
+			causes[len(causes)-1].Rank = cmp.Or(cause.Rank, host.RankStart)
 		}
 	}
 	if len(hindered) > 0 {
@@ -37,8 +38,8 @@ func (s *scene) evidenced(c Choice) Choice {
 }
 
 // hindrance returns what a person must see to on a master before a choice stands; nil if there is nothing.
-func (s *scene) hindrance(m Master, c Choice) *Cause {
-	isMisdirection := func(c Cause) bool { return c.isMisdirection() }
+func (s *scene) hindrance(m Master, c Choice) *host.Cause {
+	isMisdirection := func(c host.Cause) bool { return c.IsMisdirection() }
 	switch {
 	case m.Foreign != "", s.isOverruled(m):
 		return nil
@@ -47,11 +48,11 @@ func (s *scene) hindrance(m Master, c Choice) *Cause {
 	case !s.hasQuorum() && slices.ContainsFunc(m.Faults, isMisdirection):
 		return &m.Faults[slices.IndexFunc(m.Faults, isMisdirection)]
 	case m.Disk.State == NotChecked:
-		return &Cause{Kind: OfUnknown, Text: "the check of the data has failed: " + m.Disk.Unchecked}
+		return &host.Cause{Kind: host.OfUnknown, Holds: true, Text: "the check of the data has failed: " + m.Disk.Unchecked}
 	case s.tried(StartAdded, m.Host) && m.Ended != nil:
 		return m.Ended
 	case m.Disk.State == Sound && s.tried(Start, m.Host) && !s.hasEvidenceAgainst(m):
-		silent := &Cause{Kind: OfUnknown, Text: "etcd has no process, and has left no error", rank: rankSymptom}
+		silent := &host.Cause{Kind: host.OfUnknown, Text: "etcd has no process, and has left no error", Holds: true, Rank: host.RankSymptom}
 		return cmp.Or(m.Unstarted, m.Ended, silent)
 	}
 	return nil
@@ -65,9 +66,9 @@ func (s *scene) isInTheWay(m Master, c Choice) bool {
 	isRestarted := c.Action.Weight() == Restore.Weight() ||
 		(c.Action == Rejoin && slices.Contains(c.On, m.Host))
 	switch {
-	case m.Obstacle.isMisdirection():
+	case m.Obstacle.IsMisdirection():
 		return true
-	case m.Obstacle.Kind == OfCertificates && s.hasQuorum() && m.Disk.State != Sound:
+	case m.Obstacle.Kind == host.OfCertificates && s.hasQuorum() && m.Disk.State != Sound:
 		return false // a rejoin issues the certificates that are missing, and checks the others first
 	}
 	return m.Disk.State != InUse || isRestarted
@@ -77,7 +78,7 @@ func (s *scene) isInTheWay(m Master, c Choice) bool {
 // show that.
 func (s *scene) hasEvidenceAgainst(m Master) bool {
 	disowns := func(side Side) bool { return side.Quorum && !m.Disk.belongs(side) }
-	isRefused := (m.Ended != nil && m.Ended.Kind == OfData) || s.wasRemoved(m)
+	isRefused := (m.Ended != nil && m.Ended.Kind == host.OfData) || s.wasRemoved(m)
 	return isRefused || slices.ContainsFunc(s.sides, disowns)
 }
 
@@ -93,7 +94,7 @@ func (s *scene) hasQuorum() bool {
 
 // leaveToPerson refuses. It names the flag that overrules the refusal, unless new data would meet the same
 // cause.
-func (s *scene) leaveToPerson(hindered []Master, first Cause) Choice {
+func (s *scene) leaveToPerson(hindered []Master, first host.Cause) Choice {
 	var members []Member
 	for _, m := range hindered {
 		members = append(members, Member{Name: cmp.Or(m.Self.Label(), m.Host)})
@@ -106,9 +107,9 @@ func (s *scene) leaveToPerson(hindered []Master, first Cause) Choice {
 		found = fmt.Sprintf("etcd does not start on %s, although the data there is sound.", where)
 	case state == NotChecked:
 		found = fmt.Sprintf("The data of %s could not be checked.", where)
-	case state == InUse && first.ID == Plaintext:
+	case state == InUse && first.ID == host.Plaintext:
 		found = fmt.Sprintf("etcd runs on %s, but its settings do not fit the member list.", where)
-	case state == InUse && first.isMisdirection():
+	case state == InUse && first.IsMisdirection():
 		found = fmt.Sprintf("etcd runs on %s, but not on its data or at its address.", where)
 		if best.Doubt != nil && len(s.sides) == 1 { // beside another side, that flag would choose one
 			overrule = acceptAdvice(best.Self.Label())
@@ -118,7 +119,7 @@ func (s *scene) leaveToPerson(hindered []Master, first Cause) Choice {
 	}
 	hasData := best.Disk.State == Sound || best.Disk.State == Damaged
 	switch {
-	case (hasData || first.ID == Plaintext) && !first.mayEndWithNewData(),
+	case (hasData || first.ID == host.Plaintext) && !mayEndWithNewData(first),
 		hasData && !s.hasQuorum() && s.isOvertaken(best):
 		return refusal(found, removeCause)
 	case hasData && !s.hasQuorum():
@@ -145,7 +146,7 @@ func (s *scene) loggedIn(c Choice) Choice {
 	}
 	login := refused[0].Login
 	if !login.Missing {
-		return refusal("etcd runs, and refuses the login: "+login.Reason+".", hint.Parse(login.Advice))
+		return refusal("etcd runs, and refuses the login: "+login.Reason+".", login.Advice)
 	}
 	return Choice{
 		Order: Order{Action: AskLogin}, Found: "etcd runs, and wants a user and a password.",

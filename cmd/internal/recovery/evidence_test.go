@@ -9,22 +9,25 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/host"
 )
 
 var (
-	takenPort = &Cause{Kind: OfSurroundings, Text: "the port is taken"}
-	lostLog   = &Cause{Kind: OfData, Text: "it has lost entries"}
+	takenPort = &host.Cause{Kind: host.OfSurroundings, Text: "the port is taken"}
+	lostLog   = &host.Cause{Kind: host.OfData, Text: "it has lost entries"}
 
 	oneLost = []state{wiped, running, running}
 )
 
-func ended(c *Cause) func(*Master) { return func(m *Master) { m.Ended = c } }
+func ended(c *host.Cause) func(*Master) { return func(m *Master) { m.Ended = c } }
 
 func obstructed(m *Master) { m.Obstacle = takenPort }
 
 func unchecked(m *Master) { m.Disk = Disk{State: NotChecked, Unchecked: "input/output error"} }
 
-func lacksKey(m *Master) { m.Obstacle = &Cause{Kind: OfCertificates, Text: "the key is missing"} }
+func lacksKey(m *Master) {
+	m.Obstacle = &host.Cause{Kind: host.OfCertificates, Text: "the key is missing"}
+}
 
 var causes = []situation{
 	{name: "a failed start is no evidence", states: oneDown, wishes: tried(Start), want: Refuse, says: "--wiped m1"},
@@ -49,11 +52,11 @@ var causes = []situation{
 	},
 	{
 		name: "it runs beside its volume", states: []state{running}, want: Refuse, says: "nothing is mounted",
-		differs: func(m *Master) { m.Obstacle = &Cause{Kind: OfMount, Text: "nothing is mounted"} },
+		differs: func(m *Master) { m.Obstacle = &host.Cause{Kind: host.OfMount, Text: "nothing is mounted"} },
 	},
 	{
 		name: "it runs without its settings", states: healthy, want: Refuse, says: "runs on m1, but",
-		differs: func(m *Master) { m.Obstacle = &Cause{Kind: OfSettings} },
+		differs: func(m *Master) { m.Obstacle = &host.Cause{Kind: host.OfSettings} },
 	},
 	{name: "not checked", states: oneDown, differs: unchecked, want: Refuse, says: "input/output error"},
 	{name: "not checked, alone", states: []state{stopped}, differs: unchecked, want: Refuse, says: "--wiped m1"},

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fact"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
@@ -22,7 +23,7 @@ type Master struct {
 	// Foreign is why steward must not change this machine; "" if it may.
 	Foreign string `json:"foreign,omitempty"`
 	// ForeignAdvice is set if a change of etcd's layout ends that.
-	ForeignAdvice string `json:"foreign_advice,omitempty"`
+	ForeignAdvice hint.Text `json:"foreign_advice,omitzero"`
 	// Controller is set on k0s, where a person types the steps.
 	Controller *host.Controller `json:"k0s,omitempty"`
 	// Blank reports that it lacks etcd's settings and certificates, and HasKit that the store has them.
@@ -45,20 +46,20 @@ type Master struct {
 	Running bool `json:"running"`
 	Held    bool `json:"held,omitempty"`
 	// Ended is why the latest start of etcd has ended with an error. Its cause may have been removed since.
-	Ended *Cause `json:"ended,omitempty"`
+	Ended *host.Cause `json:"ended,omitempty"`
 	// Unstarted is what is known about an etcd that is down without such an error.
-	Unstarted *Cause `json:"unstarted,omitempty"`
+	Unstarted *host.Cause `json:"unstarted,omitempty"`
 	// Obstacle is what would now keep etcd from starting, whatever its data.
-	Obstacle *Cause `json:"obstacle,omitempty"`
+	Obstacle *host.Cause `json:"obstacle,omitempty"`
 	// Doubt is a sign of other data, in whose place etcd has an empty directory or a cluster that began
 	// empty.
-	Doubt *Cause `json:"doubt,omitempty"`
+	Doubt *host.Cause `json:"doubt,omitempty"`
 	// Certificates is a fault of etcd's own.
-	Certificates *Cause `json:"certificates,omitempty"`
+	Certificates *host.Cause `json:"certificates,omitempty"`
 	// Faults are what etcd's settings, its recent output and its restarts show. Complaint repeats the first
 	// for scripts, unless etcd is down or has a quorum.
-	Faults    []Cause `json:"faults,omitempty"`
-	Complaint *Cause  `json:"complaint,omitempty"`
+	Faults    []host.Cause `json:"faults,omitempty"`
+	Complaint *host.Cause  `json:"complaint,omitempty"`
 	// HasControlPlane reports that the kubelet has manifests of Kubernetes' programs.
 	HasControlPlane bool `json:"has_control_plane,omitempty"`
 	// KubeletDown reports that nothing would start this machine's static pods.
@@ -220,9 +221,9 @@ type Store struct {
 	// Incomplete is why a store that was read may lack something, such as all of its backups.
 	Incomplete string `json:"incomplete,omitempty"`
 	// Problem is why it cannot be read, and Advice what helps. NeedsKeys says that it lacks S3 keys.
-	Problem   string `json:"problem,omitempty"`
-	Advice    string `json:"advice,omitempty"`
-	NeedsKeys bool   `json:"needs_keys,omitempty"`
+	Problem   string    `json:"problem,omitempty"`
+	Advice    hint.Text `json:"advice,omitzero"`
+	NeedsKeys bool      `json:"needs_keys,omitempty"`
 	// WriteOnly reports that its keys cannot read backups, and NeedsIdentity that it cannot decrypt them.
 	WriteOnly     bool `json:"write_only,omitempty"`
 	NeedsIdentity bool `json:"needs_identity,omitempty"`

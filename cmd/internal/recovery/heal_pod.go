@@ -245,7 +245,7 @@ func (p Pod) decider() string {
 
 func (p Pod) awaitStore(found string) Choice {
 	return WaitSettings.because(found+" the store cannot be read: "+p.Store.problem()+".",
-		hint.Join("; ", hint.Parse(p.Store.Advice), p.restartAfter("if you change the configuration")))
+		hint.Join("; ", p.Store.Advice, p.restartAfter("if you change the configuration")))
 }
 
 const allEmpty = "All members are empty"

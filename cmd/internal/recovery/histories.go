@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -276,7 +277,7 @@ func (s *scene) refuseDoubted(doubted []Master) Choice {
 }
 
 // doubts returns the signs of other data on all masters.
-func (s *scene) doubts() (all []Cause) {
+func (s *scene) doubts() (all []host.Cause) {
 	for _, m := range s.masters {
 		all = appendCause(all, m, m.Doubt)
 	}
@@ -288,10 +289,10 @@ func acceptAdvice(member string) hint.Text {
 }
 
 // DoubtAdvice returns how the other data comes back, and how a member's running cluster is accepted instead.
-func DoubtAdvice(doubt Cause, member string) hint.Text {
+func DoubtAdvice(doubt host.Cause, member string) hint.Text {
 	var steps []hint.Text
 	for _, step := range doubt.Remedy {
-		steps = append(steps, hint.Parse(step))
+		steps = append(steps, step)
 	}
 	return hint.Join("; ", append(steps, acceptAdvice(member))...)
 }

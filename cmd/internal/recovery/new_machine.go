@@ -16,7 +16,7 @@ func (s *scene) equip() (Choice, bool) {
 		switch {
 		case m.Blank && m.Store.isUnread():
 			return refusal(fmt.Sprintf("%s is an empty machine, and cannot read the store: %s.", m.Host, m.Store.problem()),
-				hint.Parse(m.Store.Advice)), true
+				m.Store.Advice), true
 		case m.Store.KitStatus.IsUnread() && !m.Store.isUnread() && m.NeedsKit():
 			return refuseWithoutKits(m), true
 		}

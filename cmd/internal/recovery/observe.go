@@ -91,7 +91,7 @@ func loginOf(v *probe.View) (refused *Login) {
 		case a.Err == nil && !a.AuthRefused && len(a.Members) > 0:
 			return nil
 		case a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum):
-			refused = &Login{Reason: a.AuthErr.Error(), Advice: fail.HintOf(a.AuthErr)}
+			refused = &Login{Reason: a.AuthErr.Error(), Advice: fail.AdviceOf(a.AuthErr)}
 		}
 	}
 	return refused

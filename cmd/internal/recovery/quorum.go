@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
 // withQuorum decides which history goes on, and then brings everything else in line with it.
@@ -112,7 +113,7 @@ func (s *scene) starting(stopped []Master) Choice {
 		causes := ranked(ownCauses([]Master{m}))
 		switch {
 		case len(causes) == 0:
-		case m.Obstacle != nil, causes[0].rank != rankStart:
+		case m.Obstacle != nil, causes[0].Rank != host.RankStart:
 			c.Causes = append(c.Causes, causes[0])
 		case !s.tried(GiveData, m.Host): // its remedy is of use only if it fails again
 			last := causes[0]
@@ -349,7 +350,7 @@ func (s *scene) startingAdded(side Side, entry Member, m Master) Choice {
 
 // wasRemoved reports whether another member has just told a master's etcd that its ID was removed.
 func (s *scene) wasRemoved(m Master) bool {
-	return m.Ended != nil && m.Ended.ID == removedMember && s.tried(Start, m.Host)
+	return m.Ended != nil && m.Ended.ID == host.RemovedMember && s.tried(Start, m.Host)
 }
 
 // hostOf returns how a person finds the machine of a member. One that never started has only a URL.

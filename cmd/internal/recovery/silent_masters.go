@@ -5,16 +5,17 @@ import (
 	"slices"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 )
 
 // leaderless is for members that run, are enough for a quorum, and show none here.
 func (s *scene) leaderless(alive []Member, disks []Master) Choice {
 	causes := s.causes(alive)
 	next := hint.F("for the reason, on each of them: %s; %s", doctorThere, stopFirst)
-	if len(causes) > 0 && causes[0].rank < rankOther {
+	if len(causes) > 0 && causes[0].Rank < host.RankOther {
 		next = removeCause
 	}
-	isCurable := len(causes) == 0 || causes[0].rank >= rankOther || causes[0].mayEndWithNewData()
+	isCurable := len(causes) == 0 || causes[0].Rank >= host.RankOther || mayEndWithNewData(causes[0])
 	if len(disks) > 0 && isCurable && !s.isOvertaken(disks[0]) {
 		next = hint.F("%s; to restore all from one disk: {steward recover --use %s}", next, disks[0].Self.Label())
 	}
@@ -25,7 +26,7 @@ func (s *scene) leaderless(alive []Member, disks []Master) Choice {
 // describeStall blames a missing leader only if a member has said so.
 func (s *scene) describeStall(alive []Member) string {
 	hasRefused := func(m Member) bool { return s.sideOf(m) == nil && s.hasReplied(m, Refused) }
-	isElecting := func(c Cause) bool { return c.ID == "elections-fail" }
+	isElecting := func(c host.Cause) bool { return c.ID == "elections-fail" }
 	switch {
 	case slices.ContainsFunc(alive, hasRefused):
 		return "cannot be asked"

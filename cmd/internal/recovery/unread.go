@@ -17,7 +17,7 @@ func (s Store) isUnread() bool { return s.State == fact.Unread }
 func (s Store) problem() string { return fact.Status{Why: s.Problem}.Reason() }
 
 // repair is the advice for a store that is unread, or may lack its backups.
-func (s Store) repair() hint.Text { return hint.Parse(s.Advice).Or(hint.F("{steward backup list}")) }
+func (s Store) repair() hint.Text { return s.Advice.Or(hint.F("{steward backup list}")) }
 
 // unreadPlan returns why nothing is known of an unfinished plan; "" if something is. Masters that have a
 // store share their plans, so one answer is enough.

@@ -8,6 +8,7 @@ import (
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -40,9 +41,9 @@ func (s *scene) judge(side Side) Choice {
 		return c
 	case len(doubted) > 0:
 		return s.refuseDoubted(doubted)
-	case len(alarming) > 0 && alarming[0].Kind == OfMount:
+	case len(alarming) > 0 && alarming[0].Kind == host.OfMount:
 		return refusal("The cluster works, but not on the data of its machine.", removeCause).because(alarming)
-	case slices.ContainsFunc(alarming, func(c Cause) bool { return c.ID == Saturated }):
+	case slices.ContainsFunc(alarming, func(c host.Cause) bool { return c.ID == host.Saturated }):
 		return refusal("The cluster has a quorum, but new clients cannot connect.", removeCause).because(alarming)
 	case critical != nil:
 		f := critical.Findings[0]

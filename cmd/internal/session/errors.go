@@ -55,8 +55,5 @@ func AdviceFor(err error) hint.Text {
 	if errors.Is(err, object.ErrNewerFormat) {
 		return hint.F("install the newest version that any master has: {steward version}")
 	}
-	return hint.Parse(store.HintFor(err))
+	return store.HintFor(err)
 }
-
-// HintFor is AdviceFor as a string, to whose commands no flags can be added any more.
-func HintFor(err error) string { return AdviceFor(err).String() }

@@ -93,18 +93,11 @@ func (s *Session) CompleteError(err error) error {
 // CompleteFindings returns findings with completed commands.
 func (s *Session) CompleteFindings(findings []health.Finding) []health.Finding {
 	findings = slices.Clone(findings)
-	for i := range findings {
-		f := &findings[i]
-		// The strings have the flags also in the commands for other masters.
-		here := hint.Behind(f.Remedy, f.Next).Parsed().Map(func(next hint.Command) hint.Command {
-			return hint.Command{Words: next.Words}
-		})
-		next := s.Complete(here)
-		f.Remedy = next
-		f.Next = next.String()
-		f.Commands = slices.Clone(f.Commands)
-		for j, line := range f.Commands {
-			f.Commands[j] = s.Complete(hint.Parse(line)).String()
+	for i, f := range findings {
+		findings[i].Next = s.Complete(f.Next.Here()) // the commands for other masters get the flags too
+		findings[i].Commands = nil
+		for _, line := range f.Commands {
+			findings[i].Commands = append(findings[i].Commands, s.Complete(line))
 		}
 	}
 	return findings

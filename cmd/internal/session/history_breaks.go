@@ -6,7 +6,6 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/timeline"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -36,6 +35,6 @@ func ExplainRestart(ctx context.Context, s *Session, access probe.Access, rev in
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil || !ExplainRestore(ctx, s, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev)) {
 		s.Note("the store does not know of this restore; if health reports a break, type: %s",
-			hint.Parse(timeline.AcceptCommand))
+			timeline.AcceptCommand)
 	}
 }

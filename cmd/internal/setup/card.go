@@ -76,7 +76,7 @@ func (c Card) Script() (string, error) {
 		comment("steward setup --from-card FILE; steward restore kit")
 	} else if c.Owner != nil {
 		comment("On a new server, first type as root: steward setup --from-card FILE")
-		for _, step := range c.Owner.RestoreAdvice(host.NewestChange) {
+		for _, step := range c.Owner.RestoreAdvice(host.ExportArgs(nil)) {
 			comment("- %s", step)
 		}
 		return b.String(), nil

@@ -92,8 +92,8 @@ func TestEnrollment(t *testing.T) {
 
 	r := repoOf(t, m2)
 	err := lead(t, m2, LeadOptions{JoinCommand: hint.F("{steward setup --join}")})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "to join: steward setup --join;") {
-		t.Errorf("a second master without a code: %v; hint: %s", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.AdviceOf(err).String(), "to join: steward setup --join;") {
+		t.Errorf("a second master without a code: %v; hint: %s", err, fail.AdviceOf(err).String())
 	}
 	err = m2.Join(ctx, r, NewJoinCode())
 	if fail.ExitCode(err) != fail.Unsafe || !MustJoin(ctx, m2.Before, r) {
@@ -137,7 +137,7 @@ func TestTwoFirstMasters(t *testing.T) {
 	}
 	code := publishNewCode(t, m1)
 	r := repoOf(t, m2)
-	if shown, err := m2.Publish(t.Context(), r); shown != "" || !strings.Contains(fail.HintOf(err), "setup --join") {
+	if shown, err := m2.Publish(t.Context(), r); shown != "" || !strings.Contains(fail.AdviceOf(err).String(), "setup --join") {
 		t.Fatalf("the second master shows the code %q: %v", shown, err)
 	}
 	m2 = nextRun(m2)

@@ -42,7 +42,7 @@ func judge(ctx context.Context, r *repo.Repo, a probe.Access) (all []lives.Alarm
 		if found.Severity != health.Info {
 			all = append(all, lives.Alarm{
 				Kind: string(found.Kind), Severity: fmt.Sprint(found.Severity),
-				Text: found.Text + ": " + found.Evidence, Commands: found.Commands,
+				Text: found.Text + ": " + found.Evidence, Commands: commandsOf(found),
 			})
 		}
 	}
@@ -92,4 +92,11 @@ func TestNewClusterAfterOnlyManifestIsDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	runner().Play(t, "mended", l)
+}
+
+func commandsOf(f health.Finding) (lines []string) {
+	for _, line := range f.Commands {
+		lines = append(lines, line.String())
+	}
+	return lines
 }

@@ -25,7 +25,7 @@ type Control struct {
 	Patience time.Duration
 	// Diagnose, if set, ends a wait for etcd once its start has failed. It returns the failure of the
 	// latest start; nil if etcd runs, or has not started since that time.
-	Diagnose func(ctx context.Context, c *Control, e *host.Workload, since time.Time) *Failure
+	Diagnose func(ctx context.Context, c *Control, e *host.Workload, since time.Time) *host.Cause
 }
 
 const normalPatience = 2 * time.Minute

@@ -44,8 +44,8 @@ func TestWrapped(t *testing.T) {
 		if len(m.Missed) != want.missed || len(m.Problems) != want.missed || len(m.Etcds) != want.etcds {
 			t.Errorf("%s: %d etcds, problems %v, missed %v", command, len(m.Etcds), m.Problems, m.Missed)
 		}
-		if _, err := m.Etcd(""); want.missed > 0 && !strings.Contains(fail.HintOf(err), "steward.yaml") {
-			t.Errorf("%s: no way out in %v, %s", command, err, fail.HintOf(err))
+		if _, err := m.Etcd(""); want.missed > 0 && !strings.Contains(fail.AdviceOf(err).String(), "steward.yaml") {
+			t.Errorf("%s: no way out in %v, %s", command, err, fail.AdviceOf(err).String())
 		}
 		if want.missed > 0 && len(Slots(m)) > 0 {
 			t.Errorf("%s: another etcd would be made beside it", command)

@@ -61,7 +61,7 @@ func TestUndoRefusesForgedEdits(t *testing.T) {
 	for what, e := range forged {
 		for _, edits := range [][]Edit{{e}, {real[0], e}, {e, real[0]}} {
 			err := UndoEdits(m, tag, edits)
-			if fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) == "" ||
+			if fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).IsZero() ||
 				!strings.Contains(err.Error(), e.Path) {
 				t.Errorf("%s: got %v", what, err)
 			}

@@ -13,7 +13,7 @@ func TestHintsQuoteManifests(t *testing.T) {
 	if got, want := ReleaseByHand(w).String(), "mv '/my $(touch ran)' '/my pods/etcd.yaml'"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	got := fail.HintOf(w.RefuseCopies([]string{"/my pods/$(touch ran)", "/my pods/b"}))
+	got := fail.AdviceOf(w.RefuseCopies([]string{"/my pods/$(touch ran)", "/my pods/b"})).String()
 	if want := "mv '/my pods/$(touch ran)' '/my pods/b' /root/,"; !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q in it", got, want)
 	}

@@ -154,8 +154,8 @@ func TestCreateTaken(t *testing.T) {
 			}
 			_, err := ChooseSlot(m, "", nil)
 			if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), c.want) ||
-				fail.HintOf(err) == "" {
-				t.Errorf("place: got %v, hint %q", err, fail.HintOf(err))
+				fail.AdviceOf(err).IsZero() {
+				t.Errorf("place: got %v, hint %q", err, fail.AdviceOf(err).String())
 			}
 			_, _, err = CreateEtcd(m, Slot{
 				Kind: host.Unit, Name: "etcd", File: "/etc/etcd.env", Unit: "etcd.service",
@@ -241,8 +241,8 @@ func TestPlace(t *testing.T) {
 			p, err := ChooseSlot(host.Detect(root), c.image, nil)
 			if p.Kind != c.want || (err != nil) != (c.err != "") || err != nil &&
 				(!strings.Contains(err.Error(), c.err) || fail.ExitCode(err) != fail.Unsafe ||
-					fail.HintOf(err) == "") {
-				t.Errorf("got %+v, %v, hint %q", p, err, fail.HintOf(err))
+					fail.AdviceOf(err).IsZero()) {
+				t.Errorf("got %+v, %v, hint %q", p, err, fail.AdviceOf(err).String())
 			}
 		})
 	}

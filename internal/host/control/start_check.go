@@ -16,17 +16,8 @@ import (
 	"etcd-steward/internal/rootdir"
 )
 
-// A Failure is a start of etcd that has ended with an error.
-type Failure struct {
-	// At tells one start from the next.
-	At  time.Time
-	Err error
-	// Final reports that etcd has given up by itself, or that systemd will not start it again.
-	Final bool
-}
-
 // FailureSince asks the control's Diagnose. Without one, and for any other program than etcd, it returns nil.
-func (c *Control) FailureSince(ctx context.Context, w *host.Workload, since time.Time) *Failure {
+func (c *Control) FailureSince(ctx context.Context, w *host.Workload, since time.Time) *host.Cause {
 	if c.Diagnose == nil || w.Program != "etcd" {
 		return nil
 	}
@@ -39,7 +30,7 @@ func (c *Control) CheckStart(ctx context.Context, w *host.Workload, since time.T
 	if f == nil || !f.Final {
 		return nil
 	}
-	return f.Err
+	return f.Err()
 }
 
 // RefusedFlag returns the line with which an etcd's program refuses its flags; "" if it accepts them, or cannot

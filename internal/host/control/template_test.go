@@ -146,7 +146,7 @@ func TestPKI(t *testing.T) {
 				if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), c.err) {
 					t.Fatalf("got %v, want %s", err, c.err)
 				}
-				if hint := fail.HintOf(err); strings.Contains(c.err, "missing") &&
+				if hint := fail.AdviceOf(err).String(); strings.Contains(c.err, "missing") &&
 					!strings.Contains(hint, "tls issue --host 10.0.0.4,127.0.0.1") {
 					t.Errorf("hint: %s", hint)
 				}

@@ -52,7 +52,7 @@ func TestConfigureTLS(t *testing.T) {
 			dir := "/srv/tls"
 			if e.Container && e.Kind == host.Unit {
 				err := CheckTLS(m, e, map[string]string{"cert-file": dir + "/a"})
-				if !strings.Contains(fail.HintOf(err), "-v /srv/tls:/srv/tls:ro") {
+				if !strings.Contains(fail.AdviceOf(err).String(), "-v /srv/tls:/srv/tls:ro") {
 					t.Errorf("without a mount: %v", err)
 				}
 				dir = e.Mounts[0].Host

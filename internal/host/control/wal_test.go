@@ -61,8 +61,8 @@ func TestWAL(t *testing.T) {
 			err := CheckWAL(m, only(t, root), uid, gid)
 			if (err != nil) != (c.want != "") || err != nil &&
 				(fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), c.want) ||
-					fail.HintOf(err) == "") {
-				t.Fatalf("got %v, hint %q", err, fail.HintOf(err))
+					fail.AdviceOf(err).IsZero()) {
+				t.Fatalf("got %v, hint %q", err, fail.AdviceOf(err).String())
 			}
 			if err := CheckWAL(m, only(t, root), 0, 0); err != nil {
 				t.Errorf("root: %v", err)

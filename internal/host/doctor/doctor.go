@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"etcd-steward/internal/hint"
 )
 
 // Severity says how bad a problem is. The larger, the worse.
@@ -43,7 +45,7 @@ type Signature struct {
 	Any [][]string
 	// Means, Cause and Next are for people. Next has the next steps, commands first.
 	Means, Cause string
-	Next         []string
+	Next         []hint.Text
 	// Not are texts that exclude a line.
 	Not []string
 	// Least is how many lines it takes, without one of Over between them; 0 means 1.
@@ -64,14 +66,14 @@ type Moment struct {
 
 // Found is a problem that a log shows.
 type Found struct {
-	ID       string   `json:"id"`
-	Severity Severity `json:"severity"`
-	Means    string   `json:"means"`
-	Cause    string   `json:"cause"`
-	Next     []string `json:"next"`
-	Lines    int64    `json:"lines"` // that show it
-	First    Moment   `json:"first"`
-	Last     Moment   `json:"last"`
+	ID       string      `json:"id"`
+	Severity Severity    `json:"severity"`
+	Means    string      `json:"means"`
+	Cause    string      `json:"cause"`
+	Next     []hint.Text `json:"next"`
+	Lines    int64       `json:"lines"` // that show it
+	First    Moment      `json:"first"`
+	Last     Moment      `json:"last"`
 	// Over reports that a later line shows that etcd continued.
 	Over    bool   `json:"over"`
 	Example string `json:"example"` // the last line, shortened

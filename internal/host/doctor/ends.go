@@ -201,10 +201,10 @@ func (e *endings) addUnknown(l line, means string) {
 	e.unknown[i].show(l)
 }
 
-var unknownNext = []string{
-	"steward health  # whether the cluster works without this member",
-	"search etcd's issues for the line; if the others have a quorum: steward member replace NAME",
-}
+var unknownNext = steps(
+	"{steward health}  # whether the cluster works without this member",
+	"search etcd's issues for the line; if the others have a quorum: {steward member replace NAME}",
+)
 
 // start counts starts that follow each other soon without a known reason.
 func (e *endings) start(l line) {

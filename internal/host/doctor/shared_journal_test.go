@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"etcd-steward/internal/hint"
 )
 
 // ofK0s returns a line as k0s logs it for one of its programs.
@@ -76,11 +74,11 @@ func TestK0sJoin(t *testing.T) {
 	}
 }
 
-// TestStepsAreCommands: a distribution's advice replaces only the commands that hint.Parse finds.
+// TestStepsAreCommands: a distribution's advice replaces only the commands in braces.
 func TestStepsAreCommands(t *testing.T) {
 	for _, s := range Signatures {
 		for _, step := range s.Next {
-			if strings.Contains(step, "steward member replace") && !hint.Parse(step).Has("member replace") {
+			if strings.Contains(step.String(), "steward member replace") && !step.Has("member replace") {
 				t.Errorf("%s: %s", s.ID, step)
 			}
 		}

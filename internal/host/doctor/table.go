@@ -3,7 +3,12 @@ package doctor
 import (
 	"slices"
 	"strings"
+
+	"etcd-steward/internal/hint"
 )
+
+// steps makes the Next of a row. Braces enclose steward's commands, which get the flags of the run.
+var steps = hint.List
 
 // Signatures are all known signatures. Tests check that etcd's binaries contain their texts, and most are
 // tested against what a real etcd has written. The comment beside each names the source of its texts.

@@ -9,7 +9,7 @@ var clients = []Signature{
 		Any:   or("logging.go:…authentication handshake failed…certificate signed by unknown authority"),
 		Means: "an API server does not trust etcd's certificate",
 		Cause: "--etcd-cafile lacks etcd's CA, or has changed since the API server started",
-		Next:  []string{checkTLS, "once the file is right, restart the API server: it never reads it again"},
+		Next:  steps(checkTLS, "once the file is right, restart the API server: it never reads it again"),
 	},
 	{ // kube-apiserver
 		ID: "apiserver-certificate", Severity: Serious, Over: []string{"Serving securely on"},
@@ -17,7 +17,7 @@ var clients = []Signature{
 			"logging.go:…tls: unknown certificate authority"),
 		Means: "etcd refuses the client certificate of an API server",
 		Cause: "--etcd-certfile has expired, or is from a CA that etcd has not loaded",
-		Next:  []string{checkTLS, "steward tls issue  # the API server uses the new file without a restart"},
+		Next:  steps(checkTLS, "{steward tls issue}  # the API server uses the new file without a restart"),
 	},
 	{ // google.golang.org/grpc
 		ID: "connection-closed", Severity: Warning, Rare: time.Hour,
@@ -25,7 +25,7 @@ var clients = []Signature{
 			"rpc error: code = …broken pipe"),
 		Means: "etcd closed a client's connection without a reason",
 		Cause: "the client uses http:// where etcd has https://, its certificate was refused, or etcd stopped",
-		Next:  []string{"steward doctor  # on that member: its log has the reason", checkTLS},
+		Next:  steps("{steward doctor}  # on that member: its log has the reason", checkTLS),
 	},
 	{ // kube-apiserver
 		ID: "etcd-unreachable", Severity: Serious,
@@ -43,7 +43,7 @@ var clients = []Signature{
 		Means: "an API server cannot reach etcd",
 		Cause: "etcd is down at that address, the API server has a wrong address or certificate, or the " +
 			"network is interrupted",
-		Next: []string{"steward health", "steward doctor  # on the masters: why etcd is down", checkTLS},
+		Next: steps("{steward health}", "{steward doctor}  # on the masters: why etcd is down", checkTLS),
 	},
 	{ // api/v3rpc/rpctypes/error.go, as a client logs it
 		ID: "requests-interrupted", Severity: Warning,
@@ -51,7 +51,7 @@ var clients = []Signature{
 		Rare:  time.Hour,
 		Means: "requests of clients fail while the leader changes or a member stops",
 		Cause: "members are being restarted, or a slow disk or network causes elections",
-		Next:  []string{"steward health", "steward doctor  # on the masters: why the leader changes"},
+		Next:  steps("{steward health}", "{steward doctor}  # on the masters: why the leader changes"),
 	},
 	{ // client/v3/retry_interceptor.go
 		ID: "requests-time-out", Severity: Warning,
@@ -60,20 +60,20 @@ var clients = []Signature{
 		Rare:  time.Hour,
 		Means: "etcd does not answer a client in time",
 		Cause: "etcd has no quorum or a slow disk, or packets to it are dropped",
-		Next:  []string{"steward health", "steward doctor  # on the masters"},
+		Next:  steps("{steward health}", "{steward doctor}  # on the masters"),
 	},
 	{ // api/v3rpc/rpctypes/error.go, as a client logs it
 		ID: "client-at-learner", Severity: Warning, Any: or("etcdserver: rpc not supported for learner"),
 		Rare:  time.Hour,
 		Means: "a client sends its requests to a learner, which serves none",
 		Cause: "a new member is in the client's endpoints, and has not been promoted",
-		Next:  []string{"steward health  # which member is a learner"},
+		Next:  steps("{steward health}  # which member is a learner"),
 	},
 	{ // api/v3rpc/rpctypes/error.go, as a client logs it
 		ID: "lease-missing", Severity: Warning, Any: or("etcdserver: requested lease not found"),
 		Rare:  time.Hour,
 		Means: "a client uses a lease that etcd no longer has",
 		Cause: "the lease has expired during an outage, or a restore has gone back to before it",
-		Next:  []string{"steward health", "restart the clients that repeat it for minutes, such as API servers"},
+		Next:  steps("{steward health}", "restart the clients that repeat it for minutes, such as API servers"),
 	},
 }

@@ -11,10 +11,10 @@ var peers = []Signature{
 		Brief: time.Minute, Rare: time.Hour,
 		Means: "a member that is far behind does not receive the database, and cannot catch up",
 		Cause: "its disk is full or slow, it has stopped, or the network or a proxy cuts long transfers",
-		Next: []string{
-			"steward health  # which member lags",
-			"steward doctor  # on that member: why it does not save the database",
-		},
+		Next: steps(
+			"{steward health}  # which member lags",
+			"{steward doctor}  # on that member: why it does not save the database",
+		),
 	},
 	{ // server/etcdserver/api/rafthttp/http.go, peer.go
 		ID: "raft-message", Severity: Warning,
@@ -25,7 +25,7 @@ var peers = []Signature{
 		Rare:  time.Hour,
 		Means: "messages from another member arrive incomplete, or cannot be processed",
 		Cause: "the network or a proxy cuts connections, or something that is no member writes to the peer port",
-		Next:  []string{"steward health", "check the network between the peer ports, and its MTU"},
+		Next:  steps("{steward health}", "check the network between the peer ports, and its MTU"),
 	},
 	{ // server/etcdserver/api/rafthttp/http.go
 		ID: "peer-unknown", Severity: Warning, Any: or("failed to find remote peer in cluster"),
@@ -33,9 +33,9 @@ var peers = []Signature{
 		Brief: time.Minute, Rare: time.Hour,
 		Means: "an etcd that is not in this member's list connects to it",
 		Cause: "this member has not yet learnt of a new one, or the other has data of an earlier cluster",
-		Next: []string{
-			"steward member list",
-			"steward doctor  # on the host with the ID in the line, if it persists",
-		},
+		Next: steps(
+			"{steward member list}",
+			"{steward doctor}  # on the host with the ID in the line, if it persists",
+		),
 	},
 }

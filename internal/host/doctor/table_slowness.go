@@ -9,17 +9,17 @@ var slowness = []Signature{
 		Rare:  time.Hour,
 		Means: "a write to the log took more than a second",
 		Cause: "a slow or shared disk, backups or antivirus on it",
-		Next: []string{
-			"steward health  # the disk's latency",
-			"fio --rw=write --ioengine=sync --fdatasync=1 --size=22m --bs=2300 --directory=DATA_DIR: 99 % " +
+		Next: steps(
+			"{steward health}  # the disk's latency",
+			"fio --rw=write --ioengine=sync --fdatasync=1 --size=22m --bs=2300 --directory=DATA_DIR: 99 %% "+
 				"below 10 ms",
-		},
+		),
 	},
 	{ // server/etcdserver/raft.go
 		ID: "slow-heartbeat", Severity: Warning, Any: or("leader failed to send out heartbeat on time"),
 		Rare:  time.Hour,
 		Means: "the leader was too busy to send its heartbeats", Cause: "a slow disk, or too little CPU",
-		Next: []string{"steward health", "check for slow-disk in the same log"},
+		Next: steps("{steward health}", "check for slow-disk in the same log"),
 	},
 	{ // server/etcdserver/txn
 		ID: "slow-apply", Severity: Warning, Any: or(
@@ -29,10 +29,10 @@ var slowness = []Signature{
 		Rare:  time.Hour,
 		Means: "requests take longer than 100 ms",
 		Cause: "large ranges, a slow disk, too little CPU, or a defragmentation",
-		Next: []string{
-			"steward health",
+		Next: steps(
+			"{steward health}",
 			"check the request in the line: large lists should be read in pages",
-		},
+		),
 	},
 	{ // server/etcdserver/api/rafthttp/peer.go
 		ID: "raft-buffer-full", Severity: Warning,
@@ -43,6 +43,6 @@ var slowness = []Signature{
 		Rare:  time.Hour,
 		Means: "messages between members are dropped",
 		Cause: "one of them is overloaded, or the network is too slow",
-		Next:  []string{"steward health"},
+		Next:  steps("{steward health}"),
 	},
 }

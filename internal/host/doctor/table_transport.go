@@ -18,18 +18,18 @@ var transport = []Signature{
 		Not:   []string{" is before "},
 		Means: "a certificate has expired, or is not valid yet",
 		Cause: "it was not renewed, or a clock is wrong",
-		Next: []string{
-			"steward tls check  # the expiry of every certificate",
-			"steward tls recover  # restart nothing: open connections still work",
+		Next: steps(
+			"{steward tls check}  # the expiry of every certificate",
+			"{steward tls recover}  # restart nothing: open connections still work",
 			"check the clocks of both hosts (date)",
-		},
+		),
 	},
 	{ // crypto/x509
 		ID: "certificate-early", Severity: Serious,
 		Any:   or("certificate has expired or is not yet valid… is before "),
 		Means: "a certificate is not valid yet",
 		Cause: "this host's clock is behind, or the clock of the issuing host was ahead",
-		Next:  []string{"timedatectl  # on both hosts", checkTLS},
+		Next:  steps("timedatectl  # on both hosts", checkTLS),
 	},
 	{ // crypto/x509
 		ID: "certificate-names", Severity: Serious,
@@ -38,7 +38,7 @@ var transport = []Signature{
 		Not:   []string{rejected},
 		Means: "a certificate is not valid for the address at which it is used",
 		Cause: "a member's address changed, or was missing when the certificate was issued",
-		Next:  []string{checkTLS, "steward tls issue  # on that member: adds its addresses"},
+		Next:  steps(checkTLS, "{steward tls issue}  # on that member: adds its addresses"),
 	},
 	{ // client/pkg/transport/listener_tls.go
 		ID: "peer-address", Severity: Serious,
@@ -46,10 +46,10 @@ var transport = []Signature{
 		Means: "a peer connects from an address that its certificate does not name",
 		Cause: "the peer has several addresses or is behind NAT, or DNS does not map its names to that " +
 			"address",
-		Next: []string{
-			checkTLS, "steward tls issue  # on that peer: adds its source addresses",
+		Next: steps(
+			checkTLS, "{steward tls issue}  # on that peer: adds its source addresses",
 			"behind NAT, the certificate must name the remote-addr of the line",
-		},
+		),
 	},
 	{ // crypto/x509
 		ID: "certificate-authority", Severity: Serious,
@@ -58,11 +58,11 @@ var transport = []Signature{
 		Means: "one side does not trust the authority that signed the other's certificate",
 		Cause: "the CA is not in the bundle that the process loaded, the bundle is empty or damaged, or an " +
 			"intermediate was not sent",
-		Next: []string{
-			"steward tls check  # what each bundle and each running process trusts",
-			"use the same CA bundle everywhere, old and new together, and restart etcd: it reads CA files " +
+		Next: steps(
+			"{steward tls check}  # what each bundle and each running process trusts",
+			"use the same CA bundle everywhere, old and new together, and restart etcd: it reads CA files "+
 				"only at its start",
-		},
+		),
 	},
 	{ // crypto/tls
 		ID: "bad-certificate", Severity: Serious, Any: or("remote error: tls: bad certificate"),
@@ -70,7 +70,7 @@ var transport = []Signature{
 		Means: "one side refuses the other's certificate",
 		Cause: "another authority, a name that is missing or not allowed, an expired certificate, or one " +
 			"without clientAuth or serverAuth",
-		Next: []string{checkTLS, "check the log of the other side: it has the reason"},
+		Next: steps(checkTLS, "check the log of the other side: it has the reason"),
 	},
 	{ // crypto/x509
 		ID: "certificate-usage", Severity: Serious, Rare: time.Hour,
@@ -78,7 +78,7 @@ var transport = []Signature{
 		Means: "a certificate lacks clientAuth or serverAuth",
 		Cause: "peers need both; if the connection is from etcd's own address, its gateway uses the server " +
 			"certificate as a client",
-		Next: []string{checkTLS, "steward tls issue  # members' certificates get both usages"},
+		Next: steps(checkTLS, "{steward tls issue}  # members' certificates get both usages"),
 	},
 	{ // crypto/tls, crypto/x509
 		ID: "certificate-weak", Severity: Serious,
@@ -86,7 +86,7 @@ var transport = []Signature{
 			"insecure algorithm"),
 		Means: "a certificate has a key or a signature that is no longer accepted",
 		Cause: "an RSA key below 1024 bits, the curve P-224, or a signature with SHA-1 or MD5",
-		Next:  []string{checkTLS, issueTLS},
+		Next:  steps(checkTLS, issueTLS),
 	},
 	{ // client/pkg/transport/listener.go
 		ID: "certificate-not-allowed", Severity: Serious, Rare: time.Hour,
@@ -94,21 +94,21 @@ var transport = []Signature{
 		Means: "a certificate is valid, but its name is not allowed",
 		Cause: "it does not match --peer-cert-allowed-cn, --peer-cert-allowed-hostname or " +
 			"--client-cert-allowed-hostname",
-		Next: []string{checkTLS, "issue it with an allowed name, or extend the list and restart etcd"},
+		Next: steps(checkTLS, "issue it with an allowed name, or extend the list and restart etcd"),
 	},
 	{ // server/auth/store.go
 		ID: "certificate-user", Severity: Warning, Rare: time.Hour,
 		Any:   or("cannot find a user for permission check"),
 		Means: "a client is denied because its user does not exist",
 		Cause: "the common name of its certificate has changed, or the user was removed",
-		Next:  []string{checkTLS, "etcdctl user list  # the common name must be one of them"},
+		Next:  steps(checkTLS, "etcdctl user list  # the common name must be one of them"),
 	},
 	{ // client/pkg/transport/listener_tls.go
 		ID: "certificate-revoked", Severity: Serious, Rare: time.Hour,
 		Any:   or("transport: certificate serial … revoked"),
 		Means: "a certificate's serial number is in etcd's revocation list",
 		Cause: "it was revoked, or the list of another CA has the same number: etcd ignores the issuer",
-		Next:  []string{checkTLS, "issue a new certificate if that client should have access"},
+		Next:  steps(checkTLS, "issue a new certificate if that client should have access"),
 	},
 	{ // crypto/tls
 		ID: "tls-negotiation", Severity: Warning, Rare: time.Hour,
@@ -117,9 +117,9 @@ var transport = []Signature{
 			"remote error: tls: handshake failure"),
 		Means: "the two sides share no TLS version, cipher suite or signature algorithm",
 		Cause: "a client with TLS 1.1 or older, --cipher-suites that do not fit the key type, or a weak key",
-		Next: []string{
+		Next: steps(
 			checkTLS, "compare --cipher-suites and --tls-min-version with what the client offers",
-		},
+		),
 	},
 	{ // server/etcdserver/api/rafthttp/probing_status.go
 		ID: "peer-tls", Severity: Serious, Over: []string{"peer became active"}, Brief: time.Minute,
@@ -127,14 +127,14 @@ var transport = []Signature{
 		Means: "TLS fails between this member and the one in remote-peer-id",
 		Cause: `"remote error" means that the peer ended the handshake; otherwise this member refuses the ` +
 			"peer's certificate",
-		Next: []string{"steward tls check  # on both members; restart neither before it passes"},
+		Next: steps("{steward tls check}  # on both members; restart neither before it passes"),
 	},
 	{ // server/embed/etcd.go
 		ID: "plaintext-open", Severity: Warning, Over: []string{"configuring peer listeners"},
 		Any:   or("while --client-cert-auth is enabled"),
 		Means: "etcd also serves clients without TLS, and those need no certificate",
 		Cause: "--listen-client-urls has an http or unix URL, as it does while TLS is being enabled",
-		Next:  []string{"steward plan list  # whether TLS is still being enabled", checkTLS},
+		Next:  steps("{steward plan list}  # whether TLS is still being enabled", checkTLS),
 	},
 	{ // crypto/tls
 		ID: "no-client-certificate", Severity: Warning, Any: or("client didn't provide a certificate",
@@ -143,7 +143,7 @@ var transport = []Signature{
 		Means: "a client has sent no certificate, and etcd requires one",
 		Cause: "a client or a health check without --cert and --key; --trusted-ca-file alone makes etcd " +
 			"require one",
-		Next: []string{"steward config show  # which certificate is used", checkTLS},
+		Next: steps("{steward config show}  # which certificate is used", checkTLS),
 	},
 	{ // crypto/tls, net/http
 		ID: "plaintext", Severity: Warning,
@@ -152,13 +152,13 @@ var transport = []Signature{
 		Rare:  time.Hour,
 		Means: "one side uses TLS and the other does not",
 		Cause: "http:// in an endpoint or a peer URL where the other has https://, or the reverse",
-		Next:  []string{"steward member list  # the scheme of each URL"},
+		Next:  steps("{steward member list}  # the scheme of each URL"),
 	},
 	{ // server/etcdserver/api/rafthttp/probing_status.go
 		ID: "clock", Severity: Warning,
 		Any:   or("prober found high clock drift", "the clock difference against peer"),
 		Means: "the clocks of two members differ by more than a second",
 		Cause: "time synchronisation does not work on one of them",
-		Next:  []string{"timedatectl  # on both hosts", "steward health"},
+		Next:  steps("timedatectl  # on both hosts", "{steward health}"),
 	},
 }

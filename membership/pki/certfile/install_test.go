@@ -39,7 +39,8 @@ func must[T any](v T, err error) T {
 
 func refused(t *testing.T, err error, want string) {
 	t.Helper()
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), want) || fail.HintOf(err) == "" {
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), want) ||
+		fail.AdviceOf(err).IsZero() {
 		t.Fatalf("got %v, want a refusal with %q and a hint", err, want)
 	}
 }

@@ -5,8 +5,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // A Level says how urgent a problem is.
@@ -31,7 +34,7 @@ type Problem struct {
 	Code  string `json:"code"` // listed in docs/develop/checks.md
 	Text  string `json:"text"`
 	// Next has the next steps, separated by "; ", each with its command last.
-	Next string `json:"next,omitempty"`
+	Next hint.Text `json:"next,omitzero"`
 	// Fails reports that new connections fail, now or after the next start.
 	Fails bool `json:"fails"`
 }
@@ -129,18 +132,18 @@ func (j *judge) addProblem(p Problem) {
 	if j.Optional {
 		p.Level = min(p.Level, Warning)
 	}
-	if !slices.Contains(j.result.Problems, p) {
+	if !slices.ContainsFunc(j.result.Problems, func(q Problem) bool { return reflect.DeepEqual(p, q) }) {
 		j.result.Problems = append(j.result.Problems, p)
 	}
 }
 
 // notef adds a problem with which the role still works.
-func (j *judge) notef(l Level, code, next, format string, a ...any) {
+func (j *judge) notef(l Level, code string, next hint.Text, format string, a ...any) {
 	j.addProblem(Problem{Level: l, Code: code, Next: next, Text: fmt.Sprintf(format, a...)})
 }
 
 // failf adds a problem with which the role does not work.
-func (j *judge) failf(code, next, format string, a ...any) {
+func (j *judge) failf(code string, next hint.Text, format string, a ...any) {
 	j.addProblem(Problem{
 		Level: Critical, Code: code, Next: next, Text: fmt.Sprintf(format, a...),
 		Fails: true,

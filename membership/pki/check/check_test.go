@@ -55,7 +55,7 @@ func TestJudge(t *testing.T) {
 	} {
 		r, next := judgeOne(c.role), ""
 		for _, p := range r.Problems {
-			next = p.Next
+			next = p.Next.String()
 		}
 		if r.State != c.state || *r.DaysLeft != c.days || len(r.Problems) > 1 ||
 			!strings.Contains(next, c.next) {
@@ -85,7 +85,7 @@ func TestRepairs(t *testing.T) {
 	for _, text := range []string{forge.BOM + a + forge.BOM + b, strings.TrimSpace(a) + b} {
 		fixture.Put(t, dir, "file", text)
 		r := judgeOne(Role{Kind: Bundle, File: fileWith(text)})
-		cmd := exec.Command("sh", "-c", r.Problems[0].Next+"; cat file")
+		cmd := exec.Command("sh", "-c", r.Problems[0].Next.String()+"; cat file")
 		cmd.Dir = dir
 		if out, err := cmd.Output(); string(out) != a+b {
 			t.Errorf("%s: %v\n%s", cmd, err, out)

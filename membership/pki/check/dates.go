@@ -17,31 +17,31 @@ const day = 24 * time.Hour
 
 // The steps that fix a certificate.
 var (
-	nextIssue   = hint.F("on the machine that holds it: {steward tls issue}").String()
-	nextForeign = hint.F("issue it again with the same names; if kubeadm issued it: {kubeadm certs renew all}; then restart the programs that use it, on one machine at a time: {steward tls recover --kubernetes}").String()
-	nextExpired = hint.F("on one machine at a time: {steward tls recover --kubernetes}").String()
-	nextAdmin   = hint.F("if kubeadm issued it: {kubeadm certs renew admin.conf}; {cp /etc/kubernetes/admin.conf /root/.kube/config}").String()
-	nextNode    = hint.F("issue it again with the same names; if the kubelet should have renewed it: {journalctl -u kubelet}").String()
+	nextIssue   = hint.F("on the machine that holds it: {steward tls issue}")
+	nextForeign = hint.F("issue it again with the same names; if kubeadm issued it: {kubeadm certs renew all}; then restart the programs that use it, on one machine at a time: {steward tls recover --kubernetes}")
+	nextExpired = hint.F("on one machine at a time: {steward tls recover --kubernetes}")
+	nextAdmin   = hint.F("if kubeadm issued it: {kubeadm certs renew admin.conf}; {cp /etc/kubernetes/admin.conf /root/.kube/config}")
+	nextNode    = hint.F("issue it again with the same names; if the kubelet should have renewed it: {journalctl -u kubelet}")
 )
 
 // Dates judges the validity period of a certificate: info from 30 days before its end, a warning from 14,
 // critical from 7. It returns false if more time is left. foreign is as in Role.
 func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
-	p := Problem{Code: "expires", Next: hint.F("{steward tls rotate leaf}").String()}
+	p := Problem{Code: "expires", Next: hint.F("{steward tls rotate leaf}")}
 	what, verb, at := "certificate", "expires at", c.NotAfter
 	if c.IsCA {
-		what, p.Next = "CA", hint.F("{steward tls init new-ca}; {steward tls rotate ca --ca new-ca}").String()
+		what, p.Next = "CA", hint.F("{steward tls init new-ca}; {steward tls rotate ca --ca new-ca}")
 	}
 	switch left := c.NotAfter.Sub(now); {
 	case now.Before(c.NotBefore):
 		p = Problem{
-			Level: Critical, Code: "not-yet-valid", Next: hint.F("check the clocks: {timedatectl}").String(),
+			Level: Critical, Code: "not-yet-valid", Next: hint.F("check the clocks: {timedatectl}"),
 			Fails: true,
 		}
 		verb, at, foreign = "is not valid before", c.NotBefore, false
 	case left < 0:
 		p = Problem{
-			Level: Critical, Code: "expired", Next: hint.F("restart nothing: {steward tls recover}").String(),
+			Level: Critical, Code: "expired", Next: hint.F("restart nothing: {steward tls recover}"),
 			Fails: true,
 		}
 		verb = "expired at"
@@ -54,7 +54,7 @@ func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
 	}
 	if foreign {
 		if p.Next = nextForeign; c.IsCA {
-			p.Next = "replace the CA by the procedure of the tool that created it"
+			p.Next = hint.Plain("replace the CA by the procedure of the tool that created it")
 		} else if strings.HasPrefix(c.Subject.CommonName, "system:node:") { // kubeadm does not renew these
 			p.Next = nextNode
 		} else if p.Fails {
@@ -84,14 +84,14 @@ func (j *judge) dependOn(certs ...*x509.Certificate) bool {
 			if j.Kind == AutoTLS { // peers do not verify it
 				p.Next, p.Fails = nextEnable, false
 			}
-			if j.File.Path == "/root/.kube/config" && p.Next == nextForeign { // kubeadm never touches it
+			if j.File.Path == "/root/.kube/config" && p.Next.Equal(nextForeign) { // kubeadm never touches it
 				p.Next = nextAdmin
 			}
 			if j.isKubeletsOwn(c) {
 				p.Level, p.Fails = Info, false
 				p.Text += "; it is self-signed, and the API server does not verify it by default"
 				p.Next = hint.F("rename %s and kubelet.key beside it; {systemctl restart kubelet}",
-					term.ShellWord(j.File.Path)).String()
+					term.ShellWord(j.File.Path))
 			}
 			j.addProblem(p)
 			valid = valid && !p.Fails

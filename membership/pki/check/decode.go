@@ -36,7 +36,7 @@ func countBegun(text []byte) int { return bytes.Count(text, []byte("BEGIN CERTIF
 
 // explainEncoding returns why PEM blocks of a file do not load, and the fix. what is "certificate" or
 // "private key".
-func explainEncoding(f File, what string) (cause, next string) {
+func explainEncoding(f File, what string) (cause string, next hint.Text) {
 	tool := "pkey"
 	if what == "certificate" {
 		tool = "x509"
@@ -46,19 +46,19 @@ func explainEncoding(f File, what string) (cause, next string) {
 		cause = "is empty"
 	case bytes.Contains(f.Data, []byte(byteOrderMark+"-----")):
 		return "has a byte order mark (BOM)",
-			hint.F("{sed -i.bak %s %s}", `s/\xef\xbb\xbf//`, f.Path).String()
+			hint.F("{sed -i.bak %s %s}", `s/\xef\xbb\xbf//`, f.Path)
 	case bytes.Contains(f.Data, []byte("----------BEGIN")):
 		return "lacks a newline between two PEM blocks",
-			hint.F("{sed -i.bak %s %s}", `s/-----\(-----B\)/-----\n\1/`, f.Path).String()
+			hint.F("{sed -i.bak %s %s}", `s/-----\(-----B\)/-----\n\1/`, f.Path)
 	case bytes.Contains(f.Data, []byte(strings.ToUpper(what)+"-----")):
 		cause = "has a truncated or damaged PEM block"
 	case f.Data[0] == 0x30: // a SEQUENCE
 		return "is DER, not PEM",
-			hint.F("replace it with the output of: {openssl %s -inform DER -in %s}", tool, f.Path).String()
+			hint.F("replace it with the output of: {openssl %s -inform DER -in %s}", tool, f.Path)
 	default:
 		cause = "contains no " + what
 	}
-	return cause, "replace the file with an intact copy"
+	return cause, hint.Plain("replace the file with an intact copy")
 }
 
 // isReadable reports whether the content of a file is known, and adds the reason if not.
@@ -69,16 +69,16 @@ func (j *judge) isReadable(f File) bool {
 	}
 	switch {
 	case f.Hidden && errors.Is(cause, fs.ErrPermission):
-		j.notef(Info, "unchecked", "run the same command as root", "some files were not checked: %v", cause)
+		j.notef(Info, "unchecked", hint.Plain("run the same command as root"), "some files were not checked: %v", cause)
 	case f.Hidden:
-		j.notef(Info, "unchecked", "", "%s was not checked: %v", f.Path, cause)
+		j.notef(Info, "unchecked", hint.Text{}, "%s was not checked: %v", f.Path, cause)
 	case cause != nil:
 		j.failf("unreadable",
-			hint.F("restore the file, or find the setting that names it: {steward config show}").String(),
+			hint.F("restore the file, or find the setting that names it: {steward config show}"),
 			"%s cannot be read: %v", f.Path, cause)
 	}
 	if f.DeniedTo != "" {
-		j.failf("unreadable", hint.F("{chown %s %s}", f.DeniedTo, f.Path).String(),
+		j.failf("unreadable", hint.F("{chown %s %s}", f.DeniedTo, f.Path),
 			"%s cannot be read by user %s", f.Path, f.DeniedTo)
 	}
 	return cause == nil
@@ -114,10 +114,10 @@ func (j *judge) judgeKey(chain []*x509.Certificate) {
 	switch {
 	case err == nil:
 	case bytes.Contains(j.Key.Data, []byte("ENCRYPTED")):
-		j.failf("key", hint.F("replace it with the output of: {openssl pkey -in %s}", j.Key.Path).String(),
+		j.failf("key", hint.F("replace it with the output of: {openssl pkey -in %s}", j.Key.Path),
 			"key %s is encrypted, and no passphrase can be configured", j.Key.Path)
 	case hasPairIn(chain[1:], j.Key.Data):
-		j.failf("key", "move the leaf certificate to the top of the file",
+		j.failf("key", hint.Plain("move the leaf certificate to the top of the file"),
 			"%s has another certificate before the one of its key", j.File.Path)
 	case strings.Contains(err.Error(), "does not match"):
 		j.failf("key", j.vouch(), "key %s does not match certificate %s", j.Key.Path, j.File.Path)

@@ -12,10 +12,10 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-var nextEnable = hint.F("{steward tls enable}").String()
+var nextEnable = hint.F("{steward tls enable}")
 
 // reissue returns the step that replaces the role's certificate.
-func (r Role) reissue() string {
+func (r Role) reissue() hint.Text {
 	if r.Foreign {
 		return nextForeign
 	}
@@ -23,11 +23,11 @@ func (r Role) reissue() string {
 }
 
 // vouch is reissue for a certificate that another user could have planted.
-func (r Role) vouch() string {
+func (r Role) vouch() hint.Text {
 	if r.Foreign {
 		return nextForeign
 	}
-	return hint.F("if its subject is right: {steward tls issue --trust-subject}").String()
+	return hint.F("if its subject is right: {steward tls issue --trust-subject}")
 }
 
 func (j *judge) judgePair() {
@@ -36,7 +36,7 @@ func (j *judge) judgePair() {
 			"%s uses auto-TLS, which authenticates no connection and is never renewed", j.Holder)
 	}
 	if j.File.Path == "" || j.Key.Path == "" && j.Kind == Server {
-		j.failf("unset", hint.F("set both files; {steward config show}").String(),
+		j.failf("unset", hint.F("set both files; {steward config show}"),
 			"%s needs a certificate and a key for %s",
 			j.Holder, j.URL)
 		return
@@ -127,13 +127,13 @@ func (j *judge) judgeNames(leaf *x509.Certificate, v Verifier) {
 	switch {
 	case j.Gateway && len(v.AllowedCNs)+len(v.AllowedHosts) > 0:
 		// The gateway applies the list to the verified chains of its server, and verifies none.
-		j.failf("not-allowed", "ignore this if no client needs the gateway; otherwise remove that list",
+		j.failf("not-allowed", hint.Plain("ignore this if no client needs the gateway; otherwise remove that list"),
 			"etcd's HTTP gateway does not work with an allowed-hostname or allowed-cn for clients")
 	case len(v.AllowedCNs) > 0 && !slices.Contains(v.AllowedCNs, leaf.Subject.CommonName):
-		j.failf("not-allowed", widen, "common name %q is not in etcd's allowed-cn (%s)",
+		j.failf("not-allowed", hint.Plain(widen), "common name %q is not in etcd's allowed-cn (%s)",
 			leaf.Subject.CommonName, strings.Join(v.AllowedCNs, ", "))
 	case len(v.AllowedHosts) > 0 && !slices.ContainsFunc(v.AllowedHosts, validFor):
-		j.failf("not-allowed", widen, "certificate %q has no SAN in etcd's allowed-hostname (%s)", name,
+		j.failf("not-allowed", hint.Plain(widen), "certificate %q has no SAN in etcd's allowed-hostname (%s)", name,
 			strings.Join(v.AllowedHosts, ", "))
 	}
 }
@@ -174,21 +174,21 @@ func (j *judge) judgeStrength(leaf *x509.Certificate) {
 	const next = "replace it with a certificate for a P-256 or RSA-2048 key, signed with SHA-256"
 	for _, c := range j.result.Chain {
 		if key, l := strengthOf(c); l == Critical && c == leaf {
-			j.failf("weak", next, "certificate %q has a key that TLS refuses: %s", nameOf(c), key)
+			j.failf("weak", hint.Plain(next), "certificate %q has a key that TLS refuses: %s", nameOf(c), key)
 		} else if l > Info {
-			j.notef(Warning, "weak", next, "certificate %q has a weak key: %s", nameOf(c), key)
+			j.notef(Warning, "weak", hint.Plain(next), "certificate %q has a weak key: %s", nameOf(c), key)
 		}
 	}
 	if a := leaf.SignatureAlgorithm; a == x509.SHA1WithRSA || a == x509.ECDSAWithSHA1 ||
 		a == x509.MD5WithRSA {
-		j.notef(Warning, "weak", next, "certificate %q has an insecure signature: %s", nameOf(leaf), a)
+		j.notef(Warning, "weak", hint.Plain(next), "certificate %q has an insecure signature: %s", nameOf(leaf), a)
 	}
 	family := "ECDSA"
 	if leaf.PublicKeyAlgorithm == x509.RSA {
 		family = "RSA"
 	}
 	if len(j.Ciphers) > 0 && !strings.Contains(strings.Join(j.Ciphers, ","), "_"+family+"_") {
-		j.notef(Warning, "ciphers", "add TLS_ECDHE_"+family+"_WITH_AES_128_GCM_SHA256 to cipher-suites",
+		j.notef(Warning, "ciphers", hint.F("add TLS_ECDHE_%s_WITH_AES_128_GCM_SHA256 to cipher-suites", family),
 			"cipher-suites has no suite for the %s key of %q: TLS 1.2 clients fail", family, nameOf(leaf))
 	}
 }

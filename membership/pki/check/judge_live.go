@@ -13,7 +13,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-var nextDoctor = hint.F("on the machine of that etcd: {steward doctor}").String()
+var nextDoctor = hint.F("on the machine of that etcd: {steward doctor}")
 
 func (j *judge) sawf(format string, a ...any) {
 	j.result.Seen = append(j.result.Seen, fmt.Sprintf(format, a...))
@@ -51,9 +51,9 @@ func (j *judge) judgeEndpoint() {
 func (j *judge) judgeListener(p *Probe, file []*x509.Certificate) {
 	switch {
 	case p.Outcome == Unreachable:
-		j.notef(Info, "unchecked", "", "%s does not answer", p.URL)
+		j.notef(Info, "unchecked", hint.Text{}, "%s does not answer", p.URL)
 	case p.Outcome == NoTLS:
-		j.failf("handshake", "if its settings have changed, restart that etcd", "%s answers without TLS",
+		j.failf("handshake", hint.Plain("if its settings have changed, restart that etcd"), "%s answers without TLS",
 			p.URL)
 	case len(p.Served) == 0:
 		if !j.result.Fails() { // otherwise the files have shown the cause
@@ -64,12 +64,12 @@ func (j *judge) judgeListener(p *Probe, file []*x509.Certificate) {
 		if p.Asked {
 			accepts = "certificates of " + describeSubjects(p.Trusted)
 		} else if !j.Foreign && j.Kind != AutoTLS {
-			j.notef(Info, "anonymous", "", "%s accepts %s", p.URL, accepts)
+			j.notef(Info, "anonymous", hint.Text{}, "%s accepts %s", p.URL, accepts)
 		}
 		leaf := p.Served[0]
 		j.sawf("%s serves serial %x and accepts %s", p.URL, leaf.SerialNumber, accepts)
 		if len(file) > 0 && !leaf.Equal(file[0]) {
-			j.notef(Warning, "not-loaded", "restart "+j.Holder+", on one machine at a time",
+			j.notef(Warning, "not-loaded", hint.F("restart %s, on one machine at a time", j.Holder),
 				"%s is not loaded: %s serves serial %x, not %x", j.File.Path, p.URL, leaf.SerialNumber,
 				file[0].SerialNumber)
 			j.dependOn(leaf)
@@ -81,7 +81,7 @@ func (j *judge) judgeListener(p *Probe, file []*x509.Certificate) {
 func (j *judge) judgeAcceptance(p *Probe) {
 	switch {
 	case p.Outcome == Unreachable:
-		j.notef(Info, "unchecked", "", "%s does not answer", p.URL)
+		j.notef(Info, "unchecked", hint.Text{}, "%s does not answer", p.URL)
 	case p.Shown == "":
 	case p.Outcome == Accepted && j.Gateway:
 		j.sawf("the gateway at %s reaches etcd", p.URL)

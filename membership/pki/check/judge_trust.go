@@ -21,7 +21,7 @@ func (j *judge) loadBundle(f File) []*x509.Certificate {
 	}
 	certs, stray := Load(f.Data)
 	if stray != nil && !j.Foreign {
-		j.failf("bundle-block", "remove the block from the file before the next restart",
+		j.failf("bundle-block", hint.Plain("remove the block from the file before the next restart"),
 			"etcd and its clients do not start with CA file %s: %v", f.Path, stray)
 		return nil
 	}
@@ -53,10 +53,10 @@ func (j *judge) judgeBundle() {
 	j.judgeLoaded()
 }
 
-func (r Role) nextRestart() string {
-	next := "restart " + r.Holder + ", on one machine at a time"
+func (r Role) nextRestart() hint.Text {
+	next := hint.F("restart %s, on one machine at a time", r.Holder)
 	if r.Foreign {
-		next = hint.F("%s: {steward tls recover --kubernetes}", next).String()
+		next = hint.F("%s: {steward tls recover --kubernetes}", next)
 	}
 	return next
 }
@@ -86,10 +86,10 @@ func (j *judge) loadCRL(f File, version string) []*big.Int {
 		return nil
 	}
 	serials, legacy, err := parseCRL(f.Data)
-	form, next := "of version 1", "issue the CRL again, as DER and with a CRL number"
+	form, next := "of version 1", hint.Plain("issue the CRL again, as DER and with a CRL number")
 	if bytes.HasPrefix(f.Data, []byte("-----")) {
 		form = "PEM"
-		next = hint.F("replace it with the output of: {openssl crl -outform DER -in %s}", f.Path).String()
+		next = hint.F("replace it with the output of: {openssl crl -outform DER -in %s}", f.Path)
 	}
 	switch {
 	case err != nil:
@@ -145,7 +145,7 @@ func (j *judge) judgeChain(chain []*x509.Certificate, v Verifier) {
 	path := tracePath(chain, anchors, j.now)
 	valid := j.dependOn(path...)
 	if top := path[len(path)-1]; !slices.ContainsFunc(anchors, top.Equal) {
-		j.failf("untrusted", "add the missing CA or intermediate, or replace the certificate; "+j.vouch(),
+		j.failf("untrusted", hint.F("add the missing CA or intermediate, or replace the certificate; %s", j.vouch()),
 			"certificate %q is not trusted by %s: %s", nameOf(chain[0]), where, explainStranger(top, anchors))
 	} else if valid && allows(chain[0], usage) { // those two have their own sentences
 		j.failf("chain", j.reissue(), "certificate %q has no valid chain to %s: %v", nameOf(chain[0]), where,

@@ -64,7 +64,7 @@ func TestRenewedKubeconfig(t *testing.T) {
 		} {
 			got := Judge(roles, time.Now())
 			if len(got) != 1 || c.stale != slices.ContainsFunc(got[0].Problems, func(p Problem) bool {
-				return p.Code == "not-loaded" && strings.Contains(p.Next, "restart kube-scheduler")
+				return p.Code == "not-loaded" && strings.Contains(p.Next.String(), "restart kube-scheduler")
 			}) {
 				t.Errorf("%s: %+v", name, got)
 			}
@@ -90,7 +90,8 @@ func TestRenewalAdvice(t *testing.T) {
 		fixture.Put(t, root, c.file, c.text)
 		roles := CollectMachine(t.Context(), host.Detect(root), CollectOptions{Thorough: true})
 		got := Judge(roles, time.Now())
-		if len(got) != 1 || got[0].Level() != c.level || !strings.Contains(got[0].Problems[0].Next, c.next) {
+		if len(got) != 1 || got[0].Level() != c.level ||
+			!strings.Contains(got[0].Problems[0].Next.String(), c.next) {
 			t.Errorf("want %s with %q, got %+v", c.level, c.next, got)
 		}
 	}

@@ -68,7 +68,7 @@ func TestIssuedForRealEtcd(t *testing.T) {
 					t.Errorf("%s: own CA: %v; another CA: %v", own.url, own.err, foreign[i].err)
 				}
 			}
-			if err := b.Member(ctx, "m1", to); !strings.Contains(fail.HintOf(err), "tls rotate ca") {
+			if err := b.Member(ctx, "m1", to); !strings.Contains(fail.AdviceOf(err).String(), "tls rotate ca") {
 				t.Errorf("another CA: %v", err)
 			}
 		})

@@ -69,7 +69,7 @@ func hasRenewal(bundle []*x509.Certificate) bool {
 
 // CheckOrder follows Check if the stale workloads will be restarted. Unless outage is set, it refuses to end
 // a quorum of old connections that another order would keep. again is the command for other machines.
-func (r *Recovery) CheckOrder(ctx context.Context, outage bool, again string) error {
+func (r *Recovery) CheckOrder(ctx context.Context, outage bool, again hint.Text) error {
 	if !slices.Contains(r.Stale, r.etcd) {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (r *Recovery) CheckOrder(ctx context.Context, outage bool, again string) er
 	}
 	return fail.Refused(
 		fmt.Errorf("%s is down or alone, so a restart here would cost the quorum", first[0].Name),
-		"if it cannot be recovered, add --allow-outage; otherwise begin on "+first[0].Host+": "+again)
+		hint.F("if it cannot be recovered, add --allow-outage; otherwise begin on %s: %s", first[0].Host, again.Elsewhere()))
 }
 
 // recoverFirst returns the voters that are down or alone, if the old quorum needs this machine's member and
@@ -223,7 +223,7 @@ func (v Survey) awaited(runs bool) string {
 
 // Verdict returns nil if nothing is left to do, else an error with exit code 3 and the next step. again is
 // the command that continues the recovery.
-func (r *Recovery) Verdict(v Survey, again string) error {
+func (r *Recovery) Verdict(v Survey, again hint.Text) error {
 	left := v.Remaining()
 	var text string
 	var advice hint.Text
@@ -232,9 +232,9 @@ func (r *Recovery) Verdict(v Survey, again string) error {
 		text = r.Due()[0] + " still needs a replacement"
 		advice = hint.Plain("repeat the command with that file's CA or answer")
 	case slices.Contains(r.Stale, r.etcd) || len(r.Stale) > 0 && (v.Quorum() || len(left) == 0):
-		text, advice = r.Stale[0].Name+" still runs with the expired CA", hint.Plain(again)
+		text, advice = r.Stale[0].Name+" still runs with the expired CA", again
 		if next := v.nextToPrepare(); next != "" && slices.Contains(r.Stale, r.etcd) {
-			advice = hint.F("on %s: %s --no-restart", next, again)
+			advice = hint.F("on %s: %s --no-restart", next, again.Elsewhere())
 		}
 	case slices.ContainsFunc(left, func(m Member) bool { return m.Own }):
 		text, advice = "the files are valid, but "+r.etcd.Name+" is not running", hint.F("{steward doctor}")
@@ -242,7 +242,7 @@ func (r *Recovery) Verdict(v Survey, again string) error {
 			advice = hint.F("{systemctl start --no-block %s} && %s", r.etcd.Unit, again)
 		}
 	case len(left) > 0:
-		text, advice = "left to recover: "+left[0].Name, hint.F("on %s: %s", left[0].Host, again)
+		text, advice = "left to recover: "+left[0].Name, hint.F("on %s: %s", left[0].Host, again.Elsewhere())
 		for _, m := range left[1:] {
 			text += ", " + m.Name
 		}

@@ -26,8 +26,8 @@ import (
 func wantResult(t *testing.T, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && (fail.ExitCode(err) != fail.Unsafe ||
-		fail.HintOf(err) == "" || !strings.Contains(err.Error()+fail.HintOf(err), want)) {
-		t.Fatalf("got %v (hint: %s), want %q", err, fail.HintOf(err), want)
+		fail.AdviceOf(err).IsZero() || !strings.Contains(err.Error()+fail.AdviceOf(err).String(), want)) {
+		t.Fatalf("got %v (hint: %s), want %q", err, fail.AdviceOf(err).String(), want)
 	}
 }
 

@@ -27,12 +27,12 @@ const (
 	RotateCA   = "tls-rotate-ca"
 )
 
-// Command returns the command that makes, joins and resumes plans of a kind; "" if they are not TLS plans.
-func Command(kind string) string {
+// Command returns the command that makes, joins and resumes plans of a kind, if they are TLS plans.
+func Command(kind string) hint.Text {
 	if kind != Enable && kind != RotateLeaf && kind != RotateCA {
-		return ""
+		return hint.Text{}
 	}
-	return "steward " + strings.ReplaceAll(kind, "-", " ")
+	return hint.F("{steward %s}", strings.Split(kind, "-"))
 }
 
 // A Side is one of etcd's two kinds of connections, which can have a CA each.

@@ -62,7 +62,7 @@ func (s *Site) Join(ctx context.Context, r *plan.Runner, pl *plan.Plan, party st
 	p.secure.Store(switched != nil && switched.Mark == plan.DoneOK)
 	rolling.Actions[*job]{
 		Steps: actions(), Poll: p.pace.Poll, Begin: p.beginStep, End: p.endStep,
-		Resume: hint.F("resume with: %s; or undo it with: {steward plan rollback %s}", commandOf(pl.Kind), pl.ID),
+		Resume: hint.F("resume with: %s; or undo it with: {steward plan rollback %s}", Command(pl.Kind), pl.ID),
 	}.Install(r)
 	if p.record, err = loadRecord(p.recordPath()); err != nil || p.record == nil || st.Phase.Finished() {
 		return p, err
@@ -70,9 +70,6 @@ func (s *Site) Join(ctx context.Context, r *plan.Runner, pl *plan.Plan, party st
 	p.startBackground()
 	return p, nil
 }
-
-// commandOf returns the command that resumes a plan of a kind.
-func commandOf(kind string) hint.Text { return hint.Parse(Command(kind)) }
 
 func (p *Part) recordPath() string {
 	return filepath.Join(p.runner.Dir, p.plan.ID, "tls-"+p.party+".json")

@@ -61,7 +61,7 @@ func (j *job) change(ctx context.Context, before, after restartState) error {
 	}
 	return fail.Hint(fmt.Errorf("%w; %s runs with its previous files again", err, j.here.member.Name),
 		fail.AdviceOf(err).Or(
-			hint.F("find the cause with {steward doctor}, then resume: %s", commandOf(j.plan.Kind))))
+			hint.F("find the cause with {steward doctor}, then resume: %s", Command(j.plan.Kind))))
 }
 
 func (j *job) restart(ctx context.Context, to restartState) error {

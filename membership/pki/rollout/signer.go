@@ -35,7 +35,7 @@ func SignWith(ca *pki.Authority) Signer {
 	) {
 		if !ca.Cert.Equal(b.Authority.Cert) {
 			return nil, fail.New(fail.Usage, fmt.Errorf("the plan was made with another CA (%s)",
-				b.Authority.Cert.Subject), hint.F("{%s --ca DIR}", commandOf(b.Kind)))
+				b.Authority.Cert.Subject), hint.F("{%s --ca DIR}", Command(b.Kind)))
 		}
 		for _, r := range requests {
 			chain, err := ca.Sign(r.CertificateRequest, time.Now(), b.Validity)

@@ -177,7 +177,7 @@ func confirmClients(ctx context.Context, j *job, s Statement, listed []string) e
 	if yes, err := j.site.Confirm(ctx, s); yes || err != nil {
 		return err
 	}
-	resume := commandOf(j.plan.Kind)
+	resume := Command(j.plan.Kind)
 	if j.Undoing {
 		resume = hint.F("{steward plan rollback %s}", j.plan.ID)
 	}

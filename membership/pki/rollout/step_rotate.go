@@ -146,7 +146,7 @@ func checkRejected(ctx context.Context, j *job, since time.Time) error {
 	}
 	return fail.Refused(fmt.Errorf("clients cannot connect to %s: %s", j.here.member.Name,
 		strings.Join(lines, "; ")),
-		hint.F("give them the new files (or pass --ignore-client IP), then: %s", commandOf(j.plan.Kind)))
+		hint.F("give them the new files (or pass --ignore-client IP), then: %s", Command(j.plan.Kind)))
 }
 
 // oldKeys returns the keys of the old CA that an installer has left beside the CA files.

@@ -115,7 +115,7 @@ func probeAll(ctx context.Context, j *job) error {
 		if err := j.Await(ctx, "probing "+m.Name, j.pace.Start,
 			func() error { return probeMember(ctx, j, m) }); err != nil {
 			return fail.Hint(err,
-				hint.F("find the cause with {steward tls check}, then resume: %s", commandOf(j.plan.Kind)))
+				hint.F("find the cause with {steward tls check}, then resume: %s", Command(j.plan.Kind)))
 		}
 	}
 	return nil

@@ -237,7 +237,7 @@ func TestCommand(t *testing.T) {
 	}()
 	err := tr.execute(ctx, cancel, plansAt(t, tr.Dir, tr.Party, say), say)
 	say("ended: %v", err)
-	text := must(json.Marshal(outcome{fail.ExitCode(err), fmt.Sprint(err), fail.HintOf(err)}))
+	text := must(json.Marshal(outcome{fail.ExitCode(err), fmt.Sprint(err), fail.AdviceOf(err).String()}))
 	if err := os.WriteFile(tr.file("outcome-"+tr.Party), text, 0o600); err != nil {
 		t.Fatal(err)
 	}

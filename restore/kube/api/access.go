@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -94,8 +95,8 @@ func (c *Client) CheckCluster(ctx context.Context, uid string) error {
 	if string(live.GetUID()) != uid {
 		return fail.Refused(fmt.Errorf("API server %s %w: kube-system has UID %.40s, and %.40s in the backup",
 			c.Server(), ErrOtherCluster, term.Clean(string(live.GetUID())), term.Clean(uid)),
-			"pass the --kubeconfig or --context of the cluster that was backed up; to list contexts: "+
-				c.Kubectl("config", "get-contexts"))
+			hint.F("pass the --kubeconfig or --context of the cluster that was backed up; to list contexts: %s",
+				c.Kubectl("config", "get-contexts")))
 	}
 	return nil
 }

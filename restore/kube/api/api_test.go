@@ -158,9 +158,9 @@ func TestFindKubeconfig(t *testing.T) {
 	expect := func(o Options, want string) {
 		t.Helper()
 		c, err := Connect(o)
-		got := fmt.Sprintf("%v; %s", err, fail.HintOf(err))
+		got := fmt.Sprintf("%v; %s", err, fail.AdviceOf(err).String())
 		if err == nil {
-			got = c.Server() + " " + c.Kubectl("get")
+			got = c.Server() + " " + c.Kubectl("get").String()
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%+v: got %q, want %q", o, got, want)

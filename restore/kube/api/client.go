@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -68,12 +67,8 @@ func (c *Client) Server() string { return strings.TrimSuffix(c.server.Redacted()
 func (c *Client) Kubeconfig() string { return c.origin.path }
 
 // Kubectl returns a command line that runs kubectl with the client's credentials. It quotes each argument.
-func (c *Client) Kubectl(args ...string) string {
-	words := slices.Concat([]string{"kubectl"}, c.origin.kubectlFlags(), args)
-	for i, w := range words {
-		words[i] = term.Clean(w)
-	}
-	return hint.Command{Words: words}.String()
+func (c *Client) Kubectl(args ...string) hint.Text {
+	return hint.F("{kubectl %s %s}", c.origin.kubectlFlags(), args).Reword(term.Clean)
 }
 
 // WithoutRetries returns a client whose reads fail at the first 429, for checks of the server itself.
@@ -162,18 +157,18 @@ func (c *Client) Explain(err error) error {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, unreachable := errors.AsType[*net.OpError](err)
 	switch {
-	case err == nil, fail.HintOf(err) != "", errors.Is(err, context.Canceled):
+	case err == nil, !fail.AdviceOf(err).IsZero(), errors.Is(err, context.Canceled):
 		return err
 	case apierrors.IsUnauthorized(err):
 		return fail.Hint(fmt.Errorf("the credentials of %s are expired or invalid: %w",
 			cmp.Or(c.Kubeconfig(), "this pod"), err), renewHint)
 	case apierrors.IsForbidden(err):
-		return fail.Hint(err, "pass the --kubeconfig of an administrator; to list this user's permissions: "+
-			c.Kubectl("auth", "can-i", "--list"))
+		return fail.Hint(err, hint.F("pass the --kubeconfig of an administrator; to list this user's permissions: %s",
+			c.Kubectl("auth", "can-i", "--list")))
 	case untrusted:
 		return fail.Hint(fmt.Errorf("API server %s is not trusted: %w", c.Server(), err),
-			"pass the --kubeconfig of this cluster; to see the current one: "+
-				c.Kubectl("config", "view", "--minify"))
+			hint.F("pass the --kubeconfig of this cluster; to see the current one: %s",
+				c.Kubectl("config", "view", "--minify")))
 	case unreachable:
 		return fail.Hint(fmt.Errorf("API server %s is unreachable: %w", c.Server(), err),
 			hint.F("check that kube-apiserver runs, and its etcd: {steward health}"))

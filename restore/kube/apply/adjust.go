@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/diff"
@@ -112,7 +113,7 @@ func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 		}
 	case "leases.coordination.k8s.io":
 		if it.live != nil {
-			it.decide(LeftOut, "exists, and belongs to its present holder", "")
+			it.decide(LeftOut, "exists, and belongs to its present holder", hint.Text{})
 		}
 	}
 	return nil
@@ -176,7 +177,7 @@ func (p *planner) adjustVolume(ctx context.Context, it *Item) error {
 		return err
 	}
 	if refusal := errors.Join(prepare.CheckRetained(it.stored), p.checkTwin(it.want)); refusal != nil {
-		it.decide(Blocked, refusal.Error(), "")
+		it.decide(Blocked, refusal.Error(), hint.Text{})
 		p.warnAbout(it, it.Reason)
 	}
 	s, err := p.lookUp(ctx, claims, claims.Ref(prepare.Text(it.want, "spec.claimRef.namespace"),
@@ -292,7 +293,7 @@ func (p *Plan) forgoVolume(it *Item, why error) {
 		it.decide(Blocked, why.Error(),
 			p.kubectl("patch", volumeOf(it), "-p", retainPatch))
 	default:
-		it.decide(Blocked, why.Error(), "")
+		it.decide(Blocked, why.Error(), hint.Text{})
 		it.addNotes("--new-volumes accepts a volume without that data")
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -71,13 +72,13 @@ type Options struct {
 	NewVolumes  bool
 	ShowSecrets bool
 	// Command returns the command line of `steward kube apply` or `history` for one object of the backup.
-	Command func(verb string, ref kube.Ref) string
+	Command func(verb string, ref kube.Ref) hint.Text
 	// ReleaseCommand, if set, returns the command line that creates the missing objects of a release.
-	ReleaseCommand func(kube.Release) string
+	ReleaseCommand func(kube.Release) hint.Text
 	// PutCommand, if set, returns the command line that copies a key from the backup into etcd.
-	PutCommand func(key string) string
+	PutCommand func(key string) hint.Text
 	// Before, if set, returns advice that leads to the revision before a namespace's or CRD's deletion.
-	Before func(ref kube.Ref) string
+	Before func(ref kube.Ref) hint.Text
 	// Progress, if set, is told what Execute waits for.
 	Progress func(text string)
 	// Rescue, if set, may act on the deletions that are under way, before the plan is made of what results.
@@ -130,9 +131,9 @@ type Item struct {
 	// Fields lead from the live object to that of the backup.
 	Fields []diff.Field `json:"fields,omitempty"`
 	Notes  []string     `json:"notes,omitempty"`
-	Next   string       `json:"next,omitempty"`
+	Next   hint.Text    `json:"next,omitzero"`
 	// Steps are commands that remove the obstacle, in their order.
-	Steps []string `json:"steps,omitempty"`
+	Steps []hint.Text `json:"steps,omitempty"`
 	// HeldRollout reports that the item is blocked for want of KeepRollouts or AdvanceRollouts.
 	HeldRollout bool `json:"held_rollout,omitempty"`
 	// AwaitsCleanup reports that the item is blocked by a deletion which a returning controller would finish.
@@ -196,8 +197,8 @@ func (p *Plan) where(keep func(*Item) bool) []*Item {
 
 func (it *Item) hasAction(actions ...Action) bool { return slices.Contains(actions, it.Action) }
 
-func (it *Item) decide(a Action, reason, next string) {
-	it.Action, it.Reason, it.Next = a, printable(reason), term.Clean(next)
+func (it *Item) decide(a Action, reason string, next hint.Text) {
+	it.Action, it.Reason, it.Next = a, printable(reason), next.Reword(term.Clean)
 }
 
 func (it *Item) addNotes(notes ...string) {
@@ -227,7 +228,7 @@ func printable(text string) string {
 	return term.Clean(strings.Join(strings.Fields(text), " "))
 }
 
-func (p *Plan) kubectl(verb string, ref kube.Ref, flags ...string) string {
+func (p *Plan) kubectl(verb string, ref kube.Ref, flags ...string) hint.Text {
 	return converge.Env{Kubectl: p.Client.Kubectl}.Command(verb, ref, flags...)
 }
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"etcd-steward/integration/kubetest"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/prepare"
 )
@@ -19,7 +20,8 @@ import (
 func readItems(t *testing.T, s *kubetest.Store, q kube.Query) []*Item {
 	t.Helper()
 	p := newPlanner(Options{
-		Backup: s.Reader(t.Context()), Query: q, Command: func(string, kube.Ref) string { return "" },
+		Backup: s.Reader(t.Context()), Query: q,
+		Command: func(string, kube.Ref) hint.Text { return hint.Text{} },
 	})
 	if err := p.readSelection(t.Context()); err != nil {
 		t.Fatal(err)
@@ -175,7 +177,7 @@ func TestLocksOfReplacedPodsAreLeftOut(t *testing.T) {
   ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: r, controller: true}]}}`,
 		"{apiVersion: v1, kind: ConfigMap, metadata: {name: lock, "+owned+"}",
 		"{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, "+owned+", data: {a: b}}")
-	p := newPlanner(Options{Command: func(string, kube.Ref) string { return "" }})
+	p := newPlanner(Options{Command: func(string, kube.Ref) hint.Text { return hint.Text{} }})
 	for _, it := range readItems(t, s, kube.Query{Namespace: "shop"}) {
 		p.addItem(it).replaced = true
 	}

@@ -8,6 +8,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/diff"
@@ -65,7 +66,7 @@ func (p *Plan) compareItem(it *Item, now *object, autoscaled bool) {
 		}
 	case it.Outcome == Differs && p.sameContent(now, it.want):
 		it.Outcome, it.Fields = Exists, nil
-		it.decide(LeftOut, "exists", "")
+		it.decide(LeftOut, "exists", hint.Text{})
 		it.addNotes("has got its content back meanwhile")
 	case it.Action == Unchanged && p.mustMatch(it) && !it.hasType(claims) && !it.hasType(volumes):
 		// Those two change as they are bound. The live object of the plan has the server's defaults.
@@ -74,7 +75,7 @@ func (p *Plan) compareItem(it *Item, now *object, autoscaled bool) {
 		})
 		if len(fields) > 0 {
 			it.Outcome, it.Fields = Differs, fields
-			it.decide(LeftOut, p.describeLoss(it, now, fields), p.Command("apply", it.source)+" --force-conflicts")
+			it.decide(LeftOut, p.describeLoss(it, now, fields), hint.F("{%s --force-conflicts}", p.Command("apply", it.source)))
 		}
 	}
 }

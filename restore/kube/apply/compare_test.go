@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/kubetest"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 )
 
@@ -16,7 +17,7 @@ func TestLastComparison(t *testing.T) {
 	version := func(value string) *object {
 		return kubetest.Parse("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {v: " + value + "}}")[0]
 	}
-	command := func(string, kube.Ref) string { return "" }
+	command := func(string, kube.Ref) hint.Text { return hint.Plain("") }
 	for name, c := range map[string]struct {
 		Options
 		release *storedRelease

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/diff"
 	"etcd-steward/restore/kube/prepare"
 )
@@ -39,7 +40,7 @@ func (p *Plan) dryRun(ctx context.Context) error {
 			it.decide(Blocked, p.rejectionText(it, err), p.kubectl("delete", it.Object))
 			it.addNotes("cannot be changed in place: delete it, then apply again")
 		default:
-			it.decide(Blocked, p.rejectionText(it, err), "")
+			it.decide(Blocked, p.rejectionText(it, err), hint.Text{})
 		}
 		return nil
 	})
@@ -77,7 +78,7 @@ func (p *Plan) tryChange(ctx context.Context, it *Item) error {
 	if p.Force || it.overwrites {
 		it.addNotes("overwrites " + changes)
 	} else {
-		it.decide(Conflict, "would overwrite "+changes, "")
+		it.decide(Conflict, "would overwrite "+changes, hint.Text{})
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
@@ -30,7 +31,7 @@ func (p *Plan) Execute(ctx context.Context) (err error) {
 	err = p.writeAroundQuotas(ctx)
 	for _, it := range p.With(Created, Changed) {
 		if it.written == nil {
-			it.decide(Pending, it.postponed, "")
+			it.decide(Pending, it.postponed, hint.Text{})
 		}
 	}
 	done := append(p.With(Created, Changed, Unchanged), p.WithOutcome(Exists, Differs)...)
@@ -118,7 +119,7 @@ func (p *Plan) writeStages(ctx context.Context, items []*Item) error {
 func (p *Plan) executeItem(ctx context.Context, it *Item, began time.Time) (err error) {
 	it.postponed = ""
 	if reason := it.unmetNeed(); reason != "" {
-		it.decide(Failed, reason, "")
+		it.decide(Failed, reason, hint.Text{})
 		return nil
 	}
 	if i := slices.IndexFunc(it.needs, func(o *Item) bool { return o.postponed != "" }); i >= 0 {
@@ -137,7 +138,7 @@ func (p *Plan) executeItem(ctx context.Context, it *Item, began time.Time) (err 
 		it.postponed = p.rejectionText(it, err)
 		return nil
 	case isRejection(err):
-		it.decide(Failed, p.rejectionText(it, err), "")
+		it.decide(Failed, p.rejectionText(it, err), hint.Text{})
 		// Workloads would start unprotected.
 		if p.Partial || !it.Object.Is("networking.k8s.io", "networkpolicies") {
 			return nil

@@ -18,12 +18,13 @@ import (
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/kubetest"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
 )
 
-func noCommand(string, kube.Ref) string { return "" }
+func noCommand(string, kube.Ref) hint.Text { return hint.Plain("") }
 
 // A fieldLife has the values of one field in the backup, before the write, after it, and at the end. An empty
 // one is absent.

@@ -7,6 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
@@ -44,7 +45,7 @@ func (p *planner) accountForOmitted(ctx context.Context) error {
 	present, _, err := p.findPresent(ctx, open)
 	for _, it := range open {
 		if now, found := present[it.Object]; found {
-			it.Outcome, it.Routine, it.Notes, it.Next = Exists, true, nil, ""
+			it.Outcome, it.Routine, it.Notes, it.Next = Exists, true, nil, hint.Text{}
 			it.noteSuccessor(now)
 		}
 	}
@@ -78,7 +79,7 @@ func (p *planner) judgeProspects(ctx context.Context, it *Item) error {
 		if fate := p.relativeOf(ref.UID).fate; fate != converge.Recreated && fate != converge.Operated {
 			it.addNotes(name + " does not exist, and is not selected")
 			if p.WholeNamespace() && it.fate == converge.Recreated { // it has outlived its owner
-				it.Next = ""
+				it.Next = hint.Text{}
 			}
 			break
 		}

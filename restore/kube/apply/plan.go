@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
@@ -113,7 +114,7 @@ func (p *Plan) blockDependents(context.Context) error {
 	p.sortItems()
 	for _, it := range p.With(Created, Changed) {
 		if reason := it.unmetNeed(); reason != "" {
-			it.decide(Blocked, reason, "")
+			it.decide(Blocked, reason, hint.Text{})
 		}
 	}
 	return nil
@@ -141,7 +142,7 @@ func (p *planner) lookUp(ctx context.Context, t kube.Type, ref kube.Ref) (s sigh
 func (p *planner) require(it *Item, ref kube.Ref) *Item {
 	other := cmp.Or(p.index[ref], p.spare[ref])
 	if other == nil || other.Action == LeftOut {
-		it.decide(Blocked, "needs "+ref.String()+", which does not exist and cannot be applied", "")
+		it.decide(Blocked, "needs "+ref.String()+", which does not exist and cannot be applied", hint.Text{})
 		return nil
 	}
 	if p.index[ref] == nil {
@@ -187,8 +188,8 @@ func (p *Plan) explainTerminating(ctx context.Context, namespace *object) error 
 	evidence := strings.Join(f.Evidence, "; ")
 	if evidence == "" {
 		return fail.Refused(fmt.Errorf("namespace %s is still Terminating", namespace.GetName()),
-			"see what is left in it: "+p.kubectl("describe", f.Object)+
-				"; wait, then try again: "+p.kubectl("wait", f.Object, "--for", "delete", "--timeout", "10m"))
+			hint.F("see what is left in it: %s; wait, then try again: %s",
+				p.kubectl("describe", f.Object), p.kubectl("wait", f.Object, "--for", "delete", "--timeout", "10m")))
 	}
 	for _, t := range p.served.Resources {
 		if !strings.Contains(evidence, " "+t.Resource+"."+t.Group+" has ") {
@@ -211,7 +212,7 @@ func (p *Plan) explainFinalizer(ref kube.Ref, u *object) error {
 	}
 	return fail.Refused(fmt.Errorf("namespace %s is stuck in Terminating: %s/%s has the finalizer %s",
 		ref.Namespace, ref.Type(), printable(ref.Name), printable(names[0])),
-		"if the finalizer's controller is gone, skip its cleanup: "+p.finalizerRemoval(ref, u, names[0]))
+		hint.F("if the finalizer's controller is gone, skip its cleanup: %s", p.finalizerRemoval(ref, u, names[0])))
 }
 
 // planTypes finds the version in which each object is sent, and adds the CRDs that the cluster lacks.
@@ -276,7 +277,7 @@ func (p *Plan) fitVersion(it *Item, crd *object) {
 	switch version {
 	case "":
 		it.decide(Blocked, "stored in version "+it.of.Version+", which its CRD no longer serves, and cannot "+
-			"be converted", "serve that version again: "+p.kubectl("edit", definitionOf(it)))
+			"be converted", hint.F("serve that version again: %s", p.kubectl("edit", definitionOf(it))))
 	case it.of.Version:
 	default:
 		it.addNotes("converted from " + it.of.Version + ", which its CRD no longer serves, to " + version)
@@ -351,7 +352,7 @@ func (p *planner) settleItem(it *Item, live *object) {
 	case deleting, sameVersion && (!untouched || it.hasType(claims) || it.hasType(volumes)):
 		return // an untouched claim can still lack its volume
 	case untouched:
-		it.decide(Unchanged, "", "")
+		it.decide(Unchanged, "", hint.Text{})
 	case p.Undo && it.Action == undecided && (live.GetUID() != it.uid || p.mustMatch(it)):
 		return // its content decides
 	case it.ifMissing, it.unreadable && !it.named && (omitted != "" ||
@@ -386,7 +387,7 @@ func (p *Plan) keepExisting(it *Item) {
 	default:
 		return
 	}
-	it.Fields, it.Next = p.differences(it.live, it.want), it.Next+" --force-conflicts"
+	it.Fields, it.Next = p.differences(it.live, it.want), hint.F("{%s --force-conflicts}", it.Next)
 	if helm.IsRecord(it.Object) {
 		it.Next = helmAdvice(it)
 	}
@@ -406,7 +407,7 @@ func (p *Plan) confirmReplaced(ctx context.Context) error {
 			return err
 		case p.sameContent(it.live, result):
 			it.Outcome, it.Fields = "", nil
-			it.decide(Unchanged, "", "")
+			it.decide(Unchanged, "", hint.Text{})
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/prepare"
@@ -22,7 +23,7 @@ func (p *planner) explainRebinding(ctx context.Context, it *Item) (err error) {
 	if it.ifMissing && !p.NewVolumes {
 		p.keepExisting(it)
 		it.Fields = nil
-		it.decide(LeftOut, why.Error(), "")
+		it.decide(LeftOut, why.Error(), hint.Text{})
 		it.addNotes("--new-volumes accepts a volume without that data")
 	} else {
 		p.forgoVolume(it, why)
@@ -54,7 +55,7 @@ func (p *planner) addReleaseSteps(ctx context.Context, it *Item, present kube.Re
 
 // freeOldVolume returns the commands that reserve a claim's old volume for the next claim of its name, even
 // if a StatefulSet creates that one at once. If there is no such way, it notes why.
-func (p *planner) freeOldVolume(ctx context.Context, it *Item) ([]string, error) {
+func (p *planner) freeOldVolume(ctx context.Context, it *Item) ([]hint.Text, error) {
 	ref := volumeOf(it)
 	s, err := p.lookUp(ctx, volumes, ref)
 	if err != nil {
@@ -72,13 +73,13 @@ func (p *planner) freeOldVolume(ctx context.Context, it *Item) ([]string, error)
 		it.addNotes("you may not read volume " + ref.Name + ", which may still have the data")
 	case errors.Is(unusable, prepare.ErrReclaiming):
 		p.warnAbout(it, unusable.Error())
-		return []string{p.kubectl("patch", ref, "-p", retainPatch), reserve}, nil
+		return []hint.Text{p.kubectl("patch", ref, "-p", retainPatch), reserve}, nil
 	case unusable != nil:
 		it.addNotes(unusable.Error())
 	case s.live == nil:
-		return []string{p.Command("apply", ref)}, nil
+		return []hint.Text{p.Command("apply", ref)}, nil
 	default:
-		return []string{reserve}, nil
+		return []hint.Text{reserve}, nil
 	}
 	return nil, nil
 }

@@ -42,11 +42,11 @@ func (p *planner) checkUninstalls(context.Context) error {
 		}
 		release := helm.ReleaseOf(it.source, it.stored)
 		err := fmt.Errorf("release %s was already being uninstalled at the restore point", release)
-		advice := "choose a revision before that: " + p.Command("history", it.source)
+		advice := hint.F("choose a revision before that: %s", p.Command("history", it.source))
 		if it.release != nil && !p.Partial {
 			return fail.Refused(err, advice)
 		}
-		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice)
+		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice.String())
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (p *planner) checkInstalled(ctx context.Context) error {
 			continue
 		}
 		for _, it := range writes {
-			it.decide(Blocked, "Helm has installed or upgraded the release since the restore point", "")
+			it.decide(Blocked, "Helm has installed or upgraded the release since the restore point", hint.Text{})
 		}
 		writes[0].addNotes("after an upgrade, use `helm rollback`; after a new installation, uninstall that first")
 		writes[0].Next = helmAdvice(records[max(superseded, 0)])
@@ -124,13 +124,13 @@ func (p *Plan) leaveToHelm(record *Item) (dropped []*Item) {
 }
 
 // helmAdvice returns Helm's command for a record that must not be written among newer ones.
-func helmAdvice(record *Item) string {
+func helmAdvice(record *Item) hint.Text {
 	release, version := helm.ParseRecord(record.Object)
 	inPlace := record.release != nil && record.release.marks == release
 	if inPlace && isSuperseded(record) && record.live.GetUID() == record.uid {
-		return hint.F("{%s}", release.Rollback(record.Object, version)).String()
+		return hint.F("{%s}", release.Rollback(record.Object, version))
 	}
-	return "helm history " + release.String()
+	return hint.Plain("helm history " + release.String())
 }
 
 // hasNewerRecord reports whether the cluster has a record of a release that is not from the backup.
@@ -181,7 +181,7 @@ func (p *planner) checkOperator(ctx context.Context, it *Item, r *storedRelease)
 	if !installed {
 		p.warnAbout(it, fmt.Sprintf("its operator would install the %s Helm release %s anew, and lose "+
 			"the passwords that the chart has generated", state, r.name))
-		p.Warnings[len(p.Warnings)-1] += "\nbring back the release first: " + p.releaseCommand(r.name, r.record.Ref)
+		p.Warnings[len(p.Warnings)-1] += "\nbring back the release first: " + p.releaseCommand(r.name, r.record.Ref).String()
 	} else if it.statusDropped && fieldsOf(it.stored).Text("status.releaseName") != "" {
 		p.warnAbout(it, "without its status, its operator may try to install the release again; pass --keep-status")
 	}
@@ -220,7 +220,7 @@ func (p *planner) listReleaseObjects(ctx context.Context) error {
 }
 
 // releaseCommand returns the command that brings back an object of a release.
-func (p *Plan) releaseCommand(release kube.Release, ref kube.Ref) string {
+func (p *Plan) releaseCommand(release kube.Release, ref kube.Ref) hint.Text {
 	if p.ReleaseCommand == nil {
 		return p.Command("apply", ref)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -53,8 +54,8 @@ func (p *planner) checkRights(ctx context.Context) error {
 	}
 	return fail.Refused(fmt.Errorf("%s missing; nothing was changed:\n%s",
 		term.Counted(len(missing), "permission is", "permissions are"), strings.Join(missing, "\n")),
-		"grant them, or pass an administrator's --kubeconfig; to see who you are: "+
-			p.Client.Kubectl("auth", "whoami"))
+		hint.F("grant them, or pass an administrator's --kubeconfig; to see who you are: %s",
+			p.Client.Kubectl("auth", "whoami")))
 }
 
 // findMissing asks for whole types first, and for single objects only where that is denied.

@@ -9,6 +9,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -82,7 +83,7 @@ func (p *planner) holdRollout(ctx context.Context, set *Item) error {
 		}
 	default:
 		set.HeldRollout = true
-		set.decide(Blocked, "its rollout would advance: "+held, "")
+		set.decide(Blocked, "its rollout would advance: "+held, hint.Text{})
 	}
 	return nil
 }

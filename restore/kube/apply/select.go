@@ -107,13 +107,13 @@ func (p *planner) newItem(o *kube.Object, named bool) *Item {
 	it := &Item{Object: p.targetOf(o.Ref), of: p.Backup.TypeOf(o.Ref), ifMissing: p.OnlyMissing}
 	it.source, it.revision, it.named = o.Ref, o.Revision, named
 	if reason := prepare.OmitRef(o.Ref); reason != "" {
-		it.decide(LeftOut, reason, "")
+		it.decide(LeftOut, reason, hint.Text{})
 		it.Routine = !named
 		return it
 	}
 	meta, err := o.Meta()
 	if it.unreadable = err != nil; it.unreadable {
-		it.decide(Blocked, err.Error(), fail.HintOf(err))
+		it.decide(Blocked, err.Error(), fail.AdviceOf(err))
 		// The ciphertext is valid only under its own key.
 		if provider, _ := o.Encryption(); provider == "kms" && p.PutCommand != nil && p.Into == "" {
 			it.decide(Blocked, err.Error()+"; write it into etcd unread", p.PutCommand(o.Key))
@@ -135,7 +135,7 @@ func (p *planner) newItem(o *kube.Object, named bool) *Item {
 		err = checkIntact(o, it.of, it.finished)
 	}
 	if err != nil {
-		it.decide(Blocked, err.Error(), fail.HintOf(err))
+		it.decide(Blocked, err.Error(), fail.AdviceOf(err))
 		return it
 	}
 	it.stored, it.want = stored, prepare.Clean(stored)
@@ -155,7 +155,7 @@ func (p *planner) omitItem(it *Item, stored *object) bool {
 		renewable := it.fate == converge.OperatorData && it.hasData()
 		it.ifMissing = it.ifMissing || renewable && !it.named
 	case !ifNamed:
-		it.decide(LeftOut, reason, "")
+		it.decide(LeftOut, reason, hint.Text{})
 		it.Routine = !it.named
 	case it.named:
 		it.ifMissing = it.ifMissing || it.finished && !it.of.Custom
@@ -246,7 +246,7 @@ func (p *planner) listPointing(ctx context.Context) error {
 		if p.index[ref] != nil {
 			continue
 		}
-		reason, next := "cluster-scoped; refers to namespace "+p.Query.Namespace, ""
+		reason, next := "cluster-scoped; refers to namespace "+p.Query.Namespace, hint.Text{}
 		t, _ := p.served.Find(ref.Group, ref.Resource)
 		switch live, err := p.getLive(ctx, t.Type, ref); {
 		case p.Into != "":

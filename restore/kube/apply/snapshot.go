@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/prepare"
 )
@@ -55,7 +56,7 @@ func (p *Plan) adjustContent(it *Item) {
 			prepare.Carry(it.want, it.live, "spec", field)
 		}
 	case handleOf(it.stored) == "" || !isRetained(it.stored):
-		it.decide(LeftOut, "was not retained: its data is probably lost", "")
+		it.decide(LeftOut, "was not retained: its data is probably lost", hint.Text{})
 		it.Outcome = Missing
 	default:
 		importContent(it.want, handleOf(it.stored))
@@ -145,6 +146,6 @@ func (p *Plan) forgoContent(it *Item, why string) {
 		it.addNotes("is a new snapshot, without its former data")
 		return
 	}
-	it.decide(LeftOut, why, p.Command("apply", it.source)+" --new-volumes")
+	it.decide(LeftOut, why, hint.F("{%s --new-volumes}", p.Command("apply", it.source)))
 	it.Outcome = Missing
 }

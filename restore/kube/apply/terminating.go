@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
@@ -32,7 +33,7 @@ func (p *planner) checkDeletions(context.Context) error {
 		}
 		err := fmt.Errorf("%s %s was already being deleted at the restore point, so objects may be missing",
 			what, printable(ref.Name))
-		advice := "choose a revision before the deletion: " + p.Command("history", ref)
+		advice := hint.F("choose a revision before the deletion: %s", p.Command("history", ref))
 		if p.Before != nil {
 			advice = p.Before(ref)
 		}
@@ -42,7 +43,7 @@ func (p *planner) checkDeletions(context.Context) error {
 		case p.notFound != nil:
 			return fail.New(fail.Wanting, fmt.Errorf("%w: %w", p.notFound, err), advice)
 		}
-		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice)
+		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice.String())
 	}
 	return p.notFound
 }
@@ -147,14 +148,15 @@ func (p *planner) explainRelease(ctx context.Context, it *Item) error {
 		return err
 	}
 	it.addNotes("to let it go and bind its volume again, which stops the claim's pods:")
-	if it.Next = ""; d.Policy != "Retain" {
-		it.Steps = []string{p.kubectl("patch", d.Volume, "-p", retainPatch)}
+	it.Next = hint.Text{}
+	if d.Policy != "Retain" {
+		it.Steps = []hint.Text{p.kubectl("patch", d.Volume, "-p", retainPatch)}
 	}
 	return p.addReleaseSteps(ctx, it, d.Volume)
 }
 
 // finalizerRemoval returns the command that removes one finalizer of an object.
-func (p *Plan) finalizerRemoval(ref kube.Ref, u *object, name string) string {
+func (p *Plan) finalizerRemoval(ref kube.Ref, u *object, name string) hint.Text {
 	patch := fmt.Sprintf(`[{"op":"test","path":"/metadata/finalizers/%d","value":%q},`+
 		`{"op":"remove","path":"/metadata/finalizers/%[1]d"}]`, slices.Index(u.GetFinalizers(), name), name)
 	return p.kubectl("patch", ref, "--type", "json", "-p", patch)

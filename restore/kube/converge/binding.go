@@ -3,6 +3,7 @@ package converge
 import (
 	"fmt"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -58,7 +59,7 @@ func (b Binding) Namespace() kube.Ref {
 }
 
 // SetPolicy returns the command that gives a volume a reclaim policy.
-func (e Env) SetPolicy(volume kube.Ref, policy string) string {
+func (e Env) SetPolicy(volume kube.Ref, policy string) hint.Text {
 	return e.Command("patch", volume, "-p", fmt.Sprintf(`{"spec":{"persistentVolumeReclaimPolicy":%q}}`, policy))
 }
 

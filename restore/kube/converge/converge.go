@@ -36,7 +36,7 @@ const (
 // An Env is what Judge cannot read from the object. The zero value is valid.
 type Env struct {
 	// Kubectl returns a quoted command line. The default calls kubectl without a kubeconfig.
-	Kubectl func(args ...string) string
+	Kubectl func(args ...string) hint.Text
 	// Resource is the plural name of the object's type. The default is derived from its kind.
 	Resource string
 	// LateBinding has the storage classes whose binding mode is WaitForFirstConsumer.
@@ -44,7 +44,7 @@ type Env struct {
 }
 
 // Command returns the kubectl command line that applies verb to an object, or to its type if it has no name.
-func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
+func (e Env) Command(verb string, ref kube.Ref, flags ...string) hint.Text {
 	// In TYPE/NAME, a name that begins with a dash cannot pass for a flag.
 	args := append(strings.Fields(verb), strings.TrimSuffix(ref.Type()+"/"+ref.Name, "/"))
 	if ref.Namespace != "" {
@@ -54,7 +54,7 @@ func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
 	if e.Kubectl != nil {
 		return e.Kubectl(args...)
 	}
-	return hint.F("{kubectl %s}", args).String()
+	return hint.F("{kubectl %s}", args)
 }
 
 // AdviseDeletion makes the deletion of an object the next command of a finding. If the backup has the object,
@@ -142,7 +142,7 @@ func Judge(u *unstructured.Unstructured, env Env) Finding {
 	if f.Component == Kubelet {
 		f.Node = s.Text("spec.nodeName")
 	}
-	if f.State != OK && f.Next == "" {
+	if f.State != OK && f.Next.IsZero() {
 		f.Next = env.Command("describe", s.ref)
 	}
 	return f.Clean()

@@ -45,7 +45,7 @@ func FuzzJudge(f *testing.F) {
 			return
 		}
 		got := Judge(&u, Env{})
-		if got.State.Blocks() && (got.Component == "" || got.Next == "" || got.Message == "") {
+		if got.State.Blocks() && (got.Component == "" || got.Next.IsZero() || got.Message == "") {
 			t.Errorf("not attributed: %+v", got)
 		}
 		if strings.ContainsAny(fmt.Sprint(got), "\x1b\n") {

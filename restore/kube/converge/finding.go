@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -57,7 +58,7 @@ type Finding struct {
 	Message  string   `json:"message"`
 	Evidence []string `json:"evidence,omitempty"`
 	// Next is a command line that fixes the problem, or else shows more about it.
-	Next string `json:"next,omitempty"`
+	Next hint.Text `json:"next,omitzero"`
 }
 
 // A FindingID identifies a finding from one round of checks to the next.
@@ -78,7 +79,7 @@ const (
 // Clean returns f with its texts bounded and safe to print. They quote objects that any tenant can write.
 func (f Finding) Clean() Finding {
 	f.Node, f.Reason, f.Message = cleanText(f.Node), cleanText(f.Reason), cleanText(f.Message)
-	f.Next = term.Clean(f.Next)
+	f.Next = f.Next.Reword(term.Clean)
 	all := f.Evidence
 	f.Evidence = nil
 	for i, line := range all {

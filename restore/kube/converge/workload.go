@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 )
 
@@ -72,7 +73,7 @@ func FailedWebhook(message string) string {
 }
 
 // ListWebhooks returns the command line that lists all admission webhooks.
-func (e Env) ListWebhooks() string {
+func (e Env) ListWebhooks() hint.Text {
 	return e.Command("get",
 		kube.Ref{Resource: "validatingwebhookconfigurations,mutatingwebhookconfigurations"})
 }

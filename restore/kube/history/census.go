@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/query"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -91,7 +92,7 @@ func TakeCensus(ctx context.Context, r *kube.Reader, namespace string, top int) 
 		if _, err = o.Typed(); err != nil {
 			c.Problems.addError(o, err)
 		}
-		c.Problems.addProblem(o, o.Unserved(), "")
+		c.Problems.addProblem(o, o.Unserved(), hint.Text{})
 		uses.addUse(o, !errors.Is(err, kube.ErrEncrypted))
 	}
 	c.Events = types["events"].Amount

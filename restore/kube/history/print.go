@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/converge"
@@ -121,8 +122,8 @@ func (l *Listing) printMatches(ctx context.Context, p printer, r *kube.Reader, q
 				continue
 			}
 		}
-		l.Problems.addProblem(object, object.Unserved(), "")
-		l.Problems.addProblem(object, strings.TrimPrefix(converge.DeletionWarning(object), object.String()+" "), "")
+		l.Problems.addProblem(object, object.Unserved(), hint.Text{})
+		l.Problems.addProblem(object, strings.TrimPrefix(converge.DeletionWarning(object), object.String()+" "), hint.Text{})
 		if err := p.printObject(object); err != nil {
 			return err
 		}
@@ -166,10 +167,10 @@ const maxProblems = 100
 
 // A Problem is shared by some objects of one type.
 type Problem struct {
-	Reason  string   `json:"reason"`
-	Objects int64    `json:"objects"`
-	First   kube.Ref `json:"first"`
-	Hint    string   `json:"hint,omitempty"`
+	Reason  string    `json:"reason"`
+	Objects int64     `json:"objects"`
+	First   kube.Ref  `json:"first"`
+	Hint    hint.Text `json:"hint,omitzero"`
 }
 
 // String returns one line.
@@ -185,11 +186,11 @@ func (p Problem) String() string {
 type Problems []Problem
 
 func (all *Problems) addError(o *kube.Object, err error) {
-	all.addProblem(o, err.Error(), fail.HintOf(err))
+	all.addProblem(o, err.Error(), fail.AdviceOf(err))
 }
 
 // addProblem counts an object, unless the reason is empty.
-func (all *Problems) addProblem(o *kube.Object, reason, hint string) {
+func (all *Problems) addProblem(o *kube.Object, reason string, advice hint.Text) {
 	if reason == "" {
 		return
 	}
@@ -200,14 +201,14 @@ func (all *Problems) addProblem(o *kube.Object, reason, hint string) {
 		}
 	}
 	if len(*all) == maxProblems {
-		reason, hint = "further problems", ""
+		reason, advice = "further problems", hint.Text{}
 	}
-	*all = append(*all, Problem{Reason: reason, Objects: 1, First: o.Ref, Hint: hint})
+	*all = append(*all, Problem{Reason: reason, Objects: 1, First: o.Ref, Hint: advice})
 }
 
 func (all *Problems) addIfLossy(o *kube.Object) {
 	if o.Lossy() {
 		all.addProblem(o, "fields that this version of steward does not know are not shown",
-			"upgrade steward to see them; a restore of the whole cluster keeps them")
+			hint.Plain("upgrade steward to see them; a restore of the whole cluster keeps them"))
 	}
 }

@@ -41,8 +41,8 @@ type DriftOptions struct {
 	Accepted              Accepted
 	// Ignore reports whether an object is the caller's own.
 	Ignore func(kube.Ref) bool
-	// Command returns the line `steward kube ARGUMENTS` with the flags that select the restore point.
-	Command func(arguments string) string
+	// Command returns `steward kube VERB OBJECT FLAGS`, and the flags that select the restore point.
+	Command func(verb string, object kube.Ref, flags ...string) hint.Text
 }
 
 // DriftCounts say what has become of the objects. Events are not counted.
@@ -248,7 +248,7 @@ func (s *sweep) summarize() {
 			Check: CheckHistory, State: converge.Failed, Component: converge.Etcd, Evidence: s.foreign,
 			Message: fmt.Sprintf("the cluster was not restored to revision %d: %s from another point",
 				s.Revision, term.Counted(len(s.foreign), "object is", "objects are")),
-			Next: hint.F("{steward restore status}").String(),
+			Next: hint.F("{steward restore status}"),
 		})
 	}
 	slices.Sort(s.denied)

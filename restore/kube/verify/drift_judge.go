@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -152,22 +153,22 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 		s.recordRoutine(f)
 	case c.err != nil:
 		f.State, f.Evidence = converge.NotChecked, []string{c.err.Error()}
-		f.Next = s.Command("get " + r.String())
+		f.Next = s.Command("get", r)
 		f.Message += ", and cannot be compared with the backup"
 		if errors.Is(c.err, kube.ErrEncrypted) {
-			f.Component, f.Next = converge.EncryptionKey, s.Command("verify --encryption-config FILE")
+			f.Component, f.Next = converge.EncryptionKey, s.Command("verify", kube.Ref{}, "--encryption-config", "FILE")
 		}
 		s.recordUnlessAccepted(f, nil, &s.counts.NotChecked)
 	case len(c.changes) > 0:
-		accept := "--accept " + term.ShellWord("manager="+strings.Join(c.managers, ",manager="))
+		accept := "manager=" + strings.Join(c.managers, ",manager=")
 		switch {
 		case allAre(c.managers, isDeployer):
 			f.Evidence = append(f.Evidence, "if it is wrong, correct it at its source: it would be applied again")
-			f.Next = s.Command("verify " + accept)
+			f.Next = s.Command("verify", kube.Ref{}, "--accept", accept)
 		case !c.recreated && slices.ContainsFunc(c.managers, isController): // apply would undo its part
-			f.Next = s.Command("get " + r.String() + " -o yaml")
+			f.Next = s.Command("get", r, "-o", "yaml")
 		case len(c.managers) > 0 && !slices.ContainsFunc(c.managers, isPerson):
-			f.Evidence = append(f.Evidence, "if that is a controller at its usual work, pass "+accept)
+			f.Evidence = append(f.Evidence, "if that is a controller at its usual work, pass --accept "+term.ShellWord(accept))
 		}
 		s.recordUnlessAccepted(f, c.managers, &s.counts.Changed)
 	default:
@@ -176,16 +177,16 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 }
 
 // undoCommand returns the command that brings back an object. Only its kubelet can do that for a node.
-func (s *sweep) undoCommand(r kube.Ref) string {
+func (s *sweep) undoCommand(r kube.Ref) hint.Text {
 	if r.Is("", "nodes") {
-		return s.Command("verify --accept " + r.String())
+		return s.Command("verify", kube.Ref{}, "--accept", r.Words()[0])
 	}
-	return s.Command("apply " + r.String())
+	return s.Command("apply", r)
 }
 
 // recordRoutine names the work of a controller, without alarm or advice.
 func (s *sweep) recordRoutine(f converge.Finding) {
-	f.State, f.Component, f.Next = converge.Note, converge.Controller, ""
+	f.State, f.Component, f.Next = converge.Note, converge.Controller, hint.Text{}
 	s.counts.MovedOn++
 	s.findings = append(s.findings, f)
 }
@@ -193,7 +194,7 @@ func (s *sweep) recordRoutine(f converge.Finding) {
 // recordUnlessAccepted adds and counts a finding. If the operator has accepted it, it becomes a note.
 func (s *sweep) recordUnlessAccepted(f converge.Finding, managers []string, count *int) {
 	if s.Accepted.HasObject(f.Object) || s.Accepted.hasManagers(managers) {
-		f.State, f.Message, f.Next, count = converge.Note, f.Message+" (accepted)", "", &s.counts.Accepted
+		f.State, f.Message, f.Next, count = converge.Note, f.Message+" (accepted)", hint.Text{}, &s.counts.Accepted
 	} else {
 		f.Evidence = append(f.Evidence, "if intended, "+converge.HowToAccept(f.Object))
 	}
@@ -253,14 +254,14 @@ func (s *sweep) judgeUnserved(t kube.Ref, d *api.Discovery) {
 	f := converge.Finding{
 		Check: CheckNotServed, State: converge.Waiting, Component: converge.APIServer, Object: t,
 		Message: "not served, but the backup has " + term.Counted(n, "object", "objects"),
-		Next:    s.Command("get " + t.String() + " -A"),
+		Next:    s.Command("get", t, "-A"),
 	}
 	switch definition := definitionOf(t); {
 	case s.wasDeleting(definition):
 		s.counts.MovedOn += n
 	case s.isGone(definition):
 		f.State, f.Component = converge.Failed, converge.Workload
-		f.Next = s.Command("apply " + definition.String())
+		f.Next = s.Command("apply", definition)
 		f.Evidence = []string{"its CustomResourceDefinition was deleted"}
 		s.recordUnlessAccepted(f, nil, &s.counts.Missing)
 	case s.wasServed(t, d):
@@ -355,7 +356,7 @@ func (s *sweep) judgeGone(r kube.Ref) {
 		f.Evidence = []string{err.Error()}
 	}
 	if r.Is("", "namespaces") || s.isGone(namespaceOf(r)) {
-		f.Next = s.Command("apply --namespace " + term.ShellWord(cmp.Or(r.Namespace, r.Name)))
+		f.Next = s.Command("apply", kube.Ref{}, "--namespace", cmp.Or(r.Namespace, r.Name))
 	}
 	switch successor, replaced := s.successors[r]; {
 	case why != "":
@@ -373,7 +374,7 @@ func (s *sweep) awaitOperator(f *converge.Finding, before *unstructured.Unstruct
 	owner := metav1.GetControllerOfNoCopy(before)
 	f.State, f.Component = converge.Waiting, converge.Controller
 	f.Message += "; " + owner.Kind + " " + owner.Name + " has not created it again"
-	f.Evidence = []string{"to bring it back anyway: " + f.Next}
+	f.Evidence = []string{"to bring it back anyway: " + f.Next.String()}
 	f.Next = s.Client.Kubectl("describe", "-n", cmp.Or(f.Object.Namespace, "default"), "--",
 		converge.OwnerKind(*owner).String()+"/"+owner.Name)
 }
@@ -416,7 +417,7 @@ func (s *sweep) judgeInterrupted() {
 	for _, r := range slices.SortedFunc(maps.Keys(doomed), CompareRefs) {
 		f := converge.Finding{
 			Check: CheckMissing, State: converge.Note, Component: converge.Workload, Object: r,
-			Message: "was being deleted at the restore point", Next: s.Command("history " + r.String()),
+			Message: "was being deleted at the restore point", Next: s.Command("history", r),
 		}
 		if doomed[r] == 0 && slices.Contains(s.terminating, r) {
 			s.findings = append(s.findings, f)

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"etcd-steward/integration/kubetest"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
@@ -120,7 +121,10 @@ func newSweep(t *testing.T, documents ...string) *sweep {
 	return &sweep{uids: map[string]bool{}, movedOn: map[kube.Ref][]string{}, DriftOptions: DriftOptions{
 		Client: &api.Client{}, Backup: backup, Revision: 100,
 		Restored: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
-		Ignore:   func(kube.Ref) bool { return false }, Command: func(s string) string { return s },
+		Ignore:   func(kube.Ref) bool { return false },
+		Command: func(verb string, object kube.Ref, flags ...string) hint.Text {
+			return hint.F("{%s %s %s}", verb, object.Words(), flags)
+		},
 	}}
 }
 

@@ -58,7 +58,7 @@ func (c *checker) addMoveTasks(ctx context.Context, r *Result) {
 		if n.Heartbeat == "none" && command != "" && !c.moved.WasMaster(n.Name) {
 			tasks = append(tasks, converge.Finding{
 				Check: CheckMove, State: converge.Note, Component: converge.Kubelet,
-				Object: kube.Ref{Resource: "nodes", Name: n.Name}, Node: n.Name, Next: command,
+				Object: kube.Ref{Resource: "nodes", Name: n.Name}, Node: n.Name, Next: hint.Plain(command),
 				Message: "its kubelet may have the old address of the API; type the next command there",
 			})
 		}
@@ -154,7 +154,7 @@ func (s *MovedSite) Tasks(ctx context.Context) ([]converge.Finding, error) {
 	return append(tasks, s.nodeTasks(live)...), err
 }
 
-func moveTask(ref kube.Ref, c converge.Component, message, command string) converge.Finding {
+func moveTask(ref kube.Ref, c converge.Component, message string, command hint.Text) converge.Finding {
 	return converge.Finding{
 		Check: CheckMove, State: converge.Failed, Component: c, Object: ref, Message: message, Next: command,
 	}
@@ -226,11 +226,11 @@ func (s *MovedSite) updateConfigMap(ref kube.Ref) converge.Finding {
 		message = "kube-proxy uses the old address of the API"
 	}
 	// In JSON, no line is folded.
-	return moveTask(ref, converge.APIServer, message, strings.Join([]string{
+	return moveTask(ref, converge.APIServer, message, hint.Join(" | ",
 		s.client.Kubectl("-n", ref.Namespace, "get", "configmap", ref.Name, "-o", "json"),
-		hint.Command{Words: []string{"sed", "-E", s.sedScript()}}.String(),
+		hint.F("{sed -E %s}", s.sedScript()),
 		s.client.Kubectl("replace", "-f", "-"),
-	}, " | "))
+	))
 }
 
 // WorkerCommand leads a worker's kubelet to the new address. It is "" if the API has kept its address.
@@ -301,7 +301,7 @@ func (s *MovedSite) nodeTasks(live []node) (tasks []converge.Finding) {
 		i := slices.IndexFunc(live, func(n node) bool { return n.address == to })
 		if to != "" && i < 0 {
 			// If the machine has kept its name, this very node gets the new address, and must not be deleted.
-			f := moveTask(nodeRef(name), converge.Kubelet, "its successor at "+to+" has not registered", "")
+			f := moveTask(nodeRef(name), converge.Kubelet, "its successor at "+to+" has not registered", hint.Text{})
 			f.State = converge.Waiting
 			tasks = append(tasks, f)
 			continue
@@ -327,8 +327,8 @@ func (s *MovedSite) passOn(old, successor node) []converge.Finding {
 	// The role comes last, so that a command which has failed half way is advised again.
 	command := s.client.Kubectl(append([]string{"label", "--overwrite", "node", successor.name}, old.labels...)...)
 	if len(old.taints) > 0 {
-		command = s.client.Kubectl(append([]string{"taint", "--overwrite", "node", successor.name}, old.taints...)...) +
-			" && " + command
+		taint := s.client.Kubectl(append([]string{"taint", "--overwrite", "node", successor.name}, old.taints...)...)
+		command = hint.Join(" && ", taint, command)
 	}
 	return []converge.Finding{
 		moveTask(nodeRef(successor.name), converge.Kubelet, "it lacks the labels and taints of "+old.name, command),

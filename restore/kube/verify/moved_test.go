@@ -82,7 +82,7 @@ func TestNodeTasks(t *testing.T) {
 				got = append(got, "waiting")
 				continue
 			}
-			got = append(got, strings.Fields(task.Next)[3]) // after kubectl --kubeconfig FILE
+			got = append(got, strings.Fields(task.Next.String())[3]) // after kubectl --kubeconfig FILE
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

@@ -56,7 +56,7 @@ func (r Restore) IsPointOf(s repo.Successor) bool {
 func (r Restore) judgeRestore(unrestored bool) converge.Finding {
 	f := converge.Finding{
 		Check: CheckRestore, State: converge.Failed, Component: converge.Etcd,
-		Next: hint.F("{steward restore status}").String(),
+		Next: hint.F("{steward restore status}"),
 		Evidence: []string{"after etcdutl or `restore survivor --in-place`, describe the restore with " +
 			"--restored-at, --bump-revision and the flags of its restore point"},
 	}
@@ -71,11 +71,11 @@ func (r Restore) judgeRestore(unrestored bool) converge.Finding {
 		f.Message = fmt.Sprintf("the restored etcd is not in use: no API server has reached revision %d",
 			r.NewRevision)
 	case r.Time.IsZero():
-		f.State, f.Next = converge.NotChecked, hint.F("{steward backup list}").String()
+		f.State, f.Next = converge.NotChecked, hint.F("{steward backup list}")
 		f.Message = fmt.Sprintf("no restore of this cluster is recorded; it is compared with revision %d",
 			r.Revision)
 	default:
-		f.State, f.Evidence, f.Next = converge.OK, nil, ""
+		f.State, f.Evidence, f.Next = converge.OK, nil, hint.Text{}
 		f.Message = fmt.Sprintf("restored to revision %d at %s", r.Revision, term.Time(r.Time))
 	}
 	return f

@@ -15,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -260,10 +261,10 @@ func (c *ServerChecker) judgeEndpoints(listed, replaced []string, err error) con
 	case len(listed) == 0 && len(c.former) > 0:
 		f.Message = "the kubernetes endpoints are empty: pods cannot reach an API server"
 	case len(listed) == 0:
-		f.State, f.Next = converge.Note, ""
+		f.State, f.Next = converge.Note, hint.Text{}
 		f.Message = "the kubernetes endpoints are empty, as in the backup; name API servers with --api-server"
 	default:
-		f.State, f.Next = converge.OK, ""
+		f.State, f.Next = converge.OK, hint.Text{}
 		f.Message = term.Counted(len(listed), "kubernetes endpoint answers", "kubernetes endpoints answer")
 		if len(replaced) > 0 {
 			f.Evidence = []string{"no longer listed: " + strings.Join(replaced, ", ")}
@@ -359,7 +360,7 @@ func (w *leaseWatch) judgeLeases(c *api.Client, ready int, err error, now time.T
 		f.Message = fmt.Sprintf("no renewal seen of %d of %s; one is due every 10s", wanted-moving,
 			term.Counted(wanted, "identity lease", "identity leases"))
 	default:
-		f.State, f.Next = converge.OK, ""
+		f.State, f.Next = converge.OK, hint.Text{}
 		f.Message = term.Counted(moving, "identity lease is", "identity leases are") + " being renewed"
 	}
 	return f

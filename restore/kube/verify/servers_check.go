@@ -89,7 +89,7 @@ func (s *server) checkReady(ctx context.Context) converge.Finding {
 		return f
 	}
 	f.State, f.Message, f.Evidence = converge.Waiting, "does not answer", []string{err.Error()}
-	f.Next = inspectCommand
+	f.Next = hint.Plain(inspectCommand)
 	if _, s.Answers = errors.AsType[*apierrors.StatusError](err); !s.Answers {
 		return f
 	}
@@ -102,7 +102,7 @@ func (s *server) checkReady(ctx context.Context) converge.Finding {
 	for _, name := range failing {
 		if strings.HasPrefix(name, "etcd") {
 			f.Component, f.Message = converge.Etcd, "this API server cannot use etcd"
-			f.Next = hint.F("{steward health}").String()
+			f.Next = hint.F("{steward health}")
 		} else if name == "kms-providers" {
 			f.Component, f.Message = converge.EncryptionKey, "this API server cannot use its KMS plugin"
 		}
@@ -140,7 +140,7 @@ func (s *server) checkRestarted(ctx context.Context) converge.Finding {
 		f.State, f.Message = converge.NotChecked, "its metrics have no process_start_time_seconds"
 		return f
 	case s.Started.Add(startSlack).Before(s.Restored):
-		f.State, f.Message, f.Next = converge.Failed, "not restarted since the restore", restartCommand
+		f.State, f.Message, f.Next = converge.Failed, "not restarted since the restore", hint.Plain(restartCommand)
 	default:
 		f.Message = "started after the restore"
 	}
@@ -189,7 +189,7 @@ func (s *server) checkKeys(ctx context.Context) []converge.Finding {
 		case isUndecryptable(err):
 			if cause == nil {
 				cause = err
-				f.State, f.Evidence, f.Next = converge.Failed, nil, hint.F("{steward backup kit --list}").String()
+				f.State, f.Evidence, f.Next = converge.Failed, nil, hint.F("{steward backup kit --list}")
 				f.Message = fmt.Sprintf("this API server cannot decrypt %s: key %q of %s is missing from "+
 					"its --encryption-provider-config, or differs", t, use.Key, use.Provider)
 			}
@@ -246,7 +246,7 @@ func (s *server) checkFresh(ctx context.Context) converge.Finding {
 	}
 	if s.ServerStatus.Revision < s.NewRevision {
 		f.State, f.Message = converge.Failed, "does not serve the restored etcd"
-		f.Next = hint.F("{steward restore status}").String()
+		f.Next = hint.F("{steward restore status}")
 		f.Evidence = []string{fmt.Sprintf("it is at revision %d; the restored etcd began at %d",
 			s.ServerStatus.Revision, s.NewRevision)}
 		return f
@@ -254,11 +254,11 @@ func (s *server) checkFresh(ctx context.Context) converge.Finding {
 	stale, err := s.findStale(ctx)
 	switch {
 	case len(stale) > 0:
-		f.State, f.Message, f.Next = converge.Failed, "serves a stale watch cache", restartCommand
+		f.State, f.Message, f.Next = converge.Failed, "serves a stale watch cache", hint.Plain(restartCommand)
 		f.Evidence = slices.Concat(stale, mismatch)
 	case len(mismatch) > 0:
 		f.State, f.Message = converge.Failed, "serves a stale watch cache, or another etcd"
-		f.Evidence, f.Next = mismatch, restartCommand
+		f.Evidence, f.Next = mismatch, hint.Plain(restartCommand)
 	case err != nil:
 		return withError(f, "get and list namespaces and leases", err)
 	case s.Etcd == nil:

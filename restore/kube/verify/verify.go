@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/kube"
@@ -38,7 +39,7 @@ type Options struct {
 	// Wait is the time after which no further round begins.
 	Wait time.Duration
 	// Command is that of DriftOptions.
-	Command func(arguments string) string
+	Command func(verb string, object kube.Ref, flags ...string) hint.Text
 	// Progress is called after every round. Its error ends the check.
 	Progress func(*Result) error
 }
@@ -112,7 +113,7 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 		if left := c.monitor.Close(ctx); left != nil && err == nil {
 			last.Findings = append(last.Findings, converge.Finding{
 				Check: "canary-left", State: converge.Note, Component: converge.APIServer,
-				Message: left.Error(), Next: fail.HintOf(left),
+				Message: left.Error(), Next: fail.AdviceOf(left),
 			}.Clean())
 		} else if left != nil {
 			err = errors.Join(err, left)

@@ -68,7 +68,7 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 			if f.State == converge.Failed {
 				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy,
 					hint.F("a node kit has the old key: {steward restore kit --host HOST --to DIR}").String())
-				f.Next = hint.F("{steward backup kit --list}").String()
+				f.Next = hint.F("{steward backup kit --list}")
 			}
 			answers = append(answers, f)
 		}
@@ -163,7 +163,7 @@ func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []str
 	if err != nil {
 		f := m.unanswered(checkAccountKey, "get "+jwksPath, err)
 		if apierrors.IsNotFound(err) { // the issuer is not an HTTPS URL
-			f.State, f.Message, f.Next = converge.Note, "the API server does not publish its keys", ""
+			f.State, f.Message, f.Next = converge.Note, "the API server does not publish its keys", hint.Text{}
 		}
 		return f
 	}

@@ -124,7 +124,7 @@ func judgeAuthorities(backup, live authorities, nodes []Node) (findings []conver
 			"to keep the new one, write this ConfigMap again with the command below; then " +
 				converge.HowToAccept(clusterInfo),
 		},
-		Next: hint.F("{kubeadm init phase bootstrap-token}").String(),
+		Next: hint.F("{kubeadm init phase bootstrap-token}"),
 	}
 	if !changed && disjoint(backup.join, backup.root) {
 		f = excuse(f)

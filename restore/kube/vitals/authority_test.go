@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 )
 
@@ -52,7 +53,7 @@ func TestJoinAddress(t *testing.T) {
 		{"[fd00::1]", scene{"IPv6", list{master("m1", "fd00::1")}, list{m2}, "", failed}},
 	} {
 		cl := restored(c.backup, c.live)
-		cl.env.Kubectl = func(...string) string { return "kubectl" }
+		cl.env.Kubectl = func(...string) hint.Text { return hint.F("{kubectl}") }
 		elapse(cl, c.dead)
 		kubeconfig := "clusters: [{name: '', cluster: {server: 'https://" + c.server + ":6443'}}]"
 		info := kube.Map{"data": map[string]any{"kubeconfig": kubeconfig}}

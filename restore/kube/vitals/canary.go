@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -276,7 +277,7 @@ func (s *CanarySet) explain(b *bird, err error) converge.Finding {
 	case apierrors.IsForbidden(err), apierrors.IsInvalid(err),
 		strings.Contains(err.Error(), "denied the request"):
 		// A policy that works is no fault, and the leases remain as proof. A pod was asked for explicitly.
-		f.State, f.Message, f.Next = converge.Note, "an admission policy rejects the canary "+b.typ.Kind, ""
+		f.State, f.Message, f.Next = converge.Note, "an admission policy rejects the canary "+b.typ.Kind, hint.Text{}
 		if b == s.pod {
 			f.State, f.Next = converge.NotChecked, s.client.Kubectl("describe", "namespace", CanaryNamespace)
 		}

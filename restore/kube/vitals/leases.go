@@ -158,12 +158,12 @@ func (c *cluster) judgeLeader(component converge.Component, canaryState converge
 		c.backup.findItem(typeLeases, ref.Namespace, name) == nil
 	switch {
 	case state == converge.OK:
-		f.Message, f.Next = name+" renews its lease", ""
+		f.Message, f.Next = name+" renews its lease", hint.Text{}
 	case !c.isWritten(p) && canaryState == converge.OK:
-		f.State, f.Message, f.Next = converge.OK, name+" answers its canary, without holding this lease", ""
+		f.State, f.Message, f.Next = converge.OK, name+" answers its canary, without holding this lease", hint.Text{}
 	case neverElected && canaryState == "":
 		f.State, f.Message = converge.NotChecked, name+" has no lease, so only a pod can prove that it runs"
-		f.Next = hint.F("{steward kube verify --pod-canary %s}", PauseImage).String()
+		f.Next = hint.F("{steward kube verify --pod-canary %s}", PauseImage)
 	case state == converge.Waiting:
 		f.Message = "waiting for " + name + " to renew its lease"
 	default:
@@ -173,11 +173,11 @@ func (c *cluster) judgeLeader(component converge.Component, canaryState converge
 }
 
 // logsCommand returns the command that shows the log of a component, which is a static pod or else a unit.
-func (c *cluster) logsCommand(component string) string {
+func (c *cluster) logsCommand(component string) hint.Text {
 	for node := range c.live[typeNodes] {
 		if c.live.findItem(typePods, metav1.NamespaceSystem, component+"-"+node.name) != nil {
 			return c.env.Kubectl("logs", "-n", "kube-system", "-l", "component="+component, "--prefix")
 		}
 	}
-	return hint.F("{journalctl -n 50 -u %s}", component).String()
+	return hint.F("{journalctl -n 50 -u %s}", component)
 }

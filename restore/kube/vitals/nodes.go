@@ -78,8 +78,8 @@ func (c *cluster) sortedNodes() []*item {
 }
 
 // onNode returns the command line that runs a command on a node.
-func onNode(node *item, command string) string {
-	return hint.F("{ssh -- %s sudo %s}", node.ref.Name, strings.Fields(command)).String()
+func onNode(node *item, command string) hint.Text {
+	return hint.F("{ssh -- %s sudo %s}", node.ref.Name, strings.Fields(command))
 }
 
 func (c *cluster) judgeNodes() (table []Node, findings []converge.Finding) {

@@ -149,7 +149,7 @@ func SetRunning(b *health.Backup, host string, jobs []string, recorder *health.R
 func (k *Checkup) noAnswer() *health.Backup {
 	return &health.Backup{
 		Configured: true, Store: k.Config.Store, Err: fmt.Errorf("%s did not answer in time", k.Config.Store),
-		Hint: hint.F("{steward health --timeout 1m}; {steward backup list}").String(),
+		Hint: hint.F("{steward health --timeout 1m}; {steward backup list}"),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon/status"
 	"etcd-steward/cmd/internal/health"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -30,7 +31,7 @@ type Checkup struct {
 	// Repo opens the cluster's repository for reading. It is called concurrently.
 	Repo func(context.Context) (*repo.Repo, error)
 	// Hint returns the command that helps with an error of the store.
-	Hint func(error) string
+	Hint func(error) hint.Text
 	// Memory is what stewardd remembers of the repository. Commands leave it nil, and its file is read.
 	Memory *repo.Memory
 	// StateDir is root's. stewardd, which cannot read it, leaves it empty.

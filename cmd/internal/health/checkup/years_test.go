@@ -30,6 +30,7 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/repotest"
 	"etcd-steward/integration/sim/memstore"
+	"etcd-steward/internal/fail"
 )
 
 // TestTwoYears leaves each default installation alone over a leap year and four changes of the clocks.
@@ -173,7 +174,7 @@ func (in *installation) prune(m *installed) {
 
 func (in *installation) wantNoWarning(m *installed) {
 	k := checkup.Checkup{
-		Config: m.cfg, Cluster: &m.cfg.Clusters[0], Hint: error.Error,
+		Config: m.cfg, Cluster: &m.cfg.Clusters[0], Hint: fail.AdviceOf,
 		Repo: func(context.Context) (*repo.Repo, error) { return m.repo, nil },
 	}
 	b, _ := k.Backups(in.Context(), nil)

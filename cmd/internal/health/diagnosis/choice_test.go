@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/fact"
+	"etcd-steward/internal/host"
 )
 
 // A cluster has sound data on all its members. The first ones end with a cause whenever they start.
@@ -14,12 +15,12 @@ type cluster struct {
 	voters  []recovery.Member
 	running []bool
 	broken  int
-	cause   *recovery.Cause
+	cause   *host.Cause
 	// stored adds a store that has every write.
 	stored bool
 }
 
-func newCluster(size, broken int, cause *recovery.Cause, stored bool) *cluster {
+func newCluster(size, broken int, cause *host.Cause, stored bool) *cluster {
 	c := &cluster{broken: broken, cause: cause, stored: stored}
 	for i := range size {
 		name := fmt.Sprint("m", i+1)
@@ -85,7 +86,7 @@ func (c *cluster) recover(masters int, w recovery.Wishes) (all []recovery.Choice
 }
 
 func quotes(c recovery.Choice, line string) bool {
-	return slices.ContainsFunc(c.Causes, func(cause recovery.Cause) bool { return cause.Output == line })
+	return slices.ContainsFunc(c.Causes, func(cause host.Cause) bool { return cause.Output == line })
 }
 
 // TestSoundDataStays plays every recorded breakage against the choice: on one member or on all, from one
@@ -130,7 +131,7 @@ func (c *cluster) play(masters int, ofData bool) error {
 	if c.broken < len(c.voters) {
 		overruling = recovery.Wishes{Wiped: []string{"m1"}}
 	}
-	mayHelp := c.cause.Kind == recovery.OfUnknown || c.cause.ID == "disk-fails" || c.cause.ID == "upgrade-too-far"
+	mayHelp := c.cause.Kind == host.OfUnknown || c.cause.ID == "disk-fails" || c.cause.ID == "upgrade-too-far"
 	if last.Next.Has("recover") != mayHelp {
 		return fmt.Errorf("new data may help: %v; but the advice is: %s", mayHelp, last.Next)
 	}

@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
@@ -31,7 +30,7 @@ type ProgramResult struct {
 	Name  string       `json:"name"`
 	State ProgramState `json:"state"`
 	// Cause says why it fails, or could not be checked.
-	Cause *recovery.Cause `json:"cause,omitempty"`
+	Cause *host.Cause `json:"cause,omitempty"`
 }
 
 // HasControlPlane reports whether a machine has the manifest of any program, even one that cannot be read.
@@ -63,18 +62,18 @@ func brokenManifest(m *host.Machine, program string) *host.Problem {
 }
 
 // manifestFault returns nil unless a master lacks a program's pod because of its manifest.
-func manifestFault(m *host.Machine, name string) *recovery.Cause {
+func manifestFault(m *host.Machine, name string) *host.Cause {
 	switch broken := brokenManifest(m, name); {
 	case podOf(m, name) != nil || m.Owner != nil || !HasControlPlane(m):
 	case broken != nil:
-		return &recovery.Cause{
-			Kind: recovery.OfSurroundings, Text: "the manifest of " + name + " cannot be read",
-			Output: term.Clean(broken.Err.Error()), File: broken.Path, Remedy: []string{"correct this file"},
+		return &host.Cause{
+			Kind: host.OfSurroundings, Holds: true, Text: "the manifest of " + name + " cannot be read",
+			Output: term.Clean(broken.Err.Error()), File: broken.Path, Remedy: []hint.Text{hint.Plain("correct this file")},
 		}
 	case name == apiServer && len(m.Part(name)) == 0 && len(m.Missed) == 0 && !m.Runs(name):
-		return &recovery.Cause{
-			Kind: recovery.OfSurroundings, Text: name + " has no manifest, and does not run",
-			Remedy: []string{"put its manifest back into " + m.Manifests},
+		return &host.Cause{
+			Kind: host.OfSurroundings, Holds: true, Text: name + " has no manifest, and does not run",
+			Remedy: []hint.Text{hint.F("put its manifest back into %s", m.Manifests)},
 		}
 	}
 	return nil
@@ -87,7 +86,7 @@ func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, sa
 	l := controlPlaneCheck{control: control.New(m), began: time.Now(), back: since, say: say}
 	for _, name := range controlPlanePrograms {
 		p := ProgramResult{
-			Name: name, State: ProgramUnseen, Cause: &recovery.Cause{Text: "the API server does not work"},
+			Name: name, State: ProgramUnseen, Cause: &host.Cause{Text: "the API server does not work"},
 		}
 		if len(all) == 0 || all[0].State != ProgramFails {
 			p = l.program(ctx, name)
@@ -99,7 +98,7 @@ func CheckControlPlane(ctx context.Context, m *host.Machine, since time.Time, sa
 
 // FailingProgram returns the cause of the first program that is known to fail without any wait; nil if none
 // is. etcd has served since a time.
-func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *recovery.Cause {
+func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *host.Cause {
 	l := controlPlaneCheck{control: control.New(m), began: time.Now().Add(-leastWait), back: since}
 	for _, name := range controlPlanePrograms {
 		if fault := manifestFault(m, name); fault != nil {
@@ -124,7 +123,7 @@ func FailingProgram(ctx context.Context, m *host.Machine, since time.Time) *reco
 
 // FailingProgramByFiles is [FailingProgram] without any connection.
 // It sees faulty manifests and repeated crashes.
-func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time) (cause *recovery.Cause) {
+func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time) (cause *host.Cause) {
 	for _, name := range controlPlanePrograms {
 		cause = cmp.Or(cause, manifestFault(m, name))
 		if w := podOf(m, name); cause == nil && w != nil {
@@ -137,7 +136,7 @@ func FailingProgramByFiles(ctx context.Context, m *host.Machine, since time.Time
 // PodKeepsCrashing returns nil unless a static pod is known to keep crashing, although etcd has served since
 // a time. It opens no connection.
 func PodKeepsCrashing(ctx context.Context, m *host.Machine, w *host.Workload, since time.Time,
-) *recovery.Cause {
+) *host.Cause {
 	l := controlPlaneCheck{control: control.New(m)}
 	if w.Kind != host.StaticPod || m.PodProcess(w) != 0 {
 		return nil
@@ -172,11 +171,11 @@ func (l *controlPlaneCheck) program(ctx context.Context, name string) ProgramRes
 	case fault != nil:
 		return ProgramResult{Name: name, State: ProgramFails, Cause: fault}
 	case w == nil:
-		return ProgramResult{Name: name, State: ProgramUnseen, Cause: &recovery.Cause{Text: "it is no static pod here"}}
+		return ProgramResult{Name: name, State: ProgramUnseen, Cause: &host.Cause{Text: "it is no static pod here"}}
 	case w.Held:
-		return ProgramResult{Name: name, State: ProgramFails, Cause: &recovery.Cause{
-			Kind: recovery.OfSurroundings, Text: "the manifest of " + name + " is parked",
-			Remedy: []string{hint.F("{mv %s %s}", w.Parked, w.Manifest).String()},
+		return ProgramResult{Name: name, State: ProgramFails, Cause: &host.Cause{
+			Kind: host.OfSurroundings, Holds: true, Text: "the manifest of " + name + " is parked",
+			Remedy: []hint.Text{hint.F("{mv %s %s}", w.Parked, w.Manifest)},
 		}}
 	}
 	return l.await(ctx, w)
@@ -208,7 +207,7 @@ func (l *controlPlaneCheck) await(ctx context.Context, w *host.Workload) Program
 	case ProgramFails:
 		p.Cause = l.explain(ctx, w, s)
 	case ProgramUnseen:
-		p.Cause = &recovery.Cause{Text: "it runs, and shows no health check at " + host.ControlPlaneURL(w)}
+		p.Cause = &host.Cause{Text: "it runs, and shows no health check at " + host.ControlPlaneURL(w)}
 	case ProgramWorks, ProgramStarting:
 	}
 	return p
@@ -256,35 +255,35 @@ func (l *controlPlaneCheck) sight(ctx context.Context, w *host.Workload, before 
 	return s
 }
 
-func (l *controlPlaneCheck) explain(ctx context.Context, w *host.Workload, s programFacts) *recovery.Cause {
+func (l *controlPlaneCheck) explain(ctx context.Context, w *host.Workload, s programFacts) *host.Cause {
 	m := l.control.Machine
 	kubelet, logs := KubeletUnit(m), m.PodLogs(w)
-	cause := &recovery.Cause{Kind: recovery.OfSurroundings, File: w.File()}
+	cause := &host.Cause{Kind: host.OfSurroundings, Holds: true, File: w.File()}
 	switch {
 	case s.crash != nil:
 		cause.Text, cause.Output = w.Program+" keeps crashing", s.crash.reason
 		cause.File = podFileAtFault(m, w, s.crash.reason)
-		cause.Remedy = []string{
-			remedyOfCrash(w, s.crash.reason),
-			hint.F("for more: {tail -n 50 %s}", logs[len(logs)-1]).String(),
-			hint.F("unless you have changed the manifest, end the kubelet's pause: {systemctl restart %s}", kubelet).String(),
+		cause.Remedy = []hint.Text{
+			hint.Plain(remedyOfCrash(w, s.crash.reason)),
+			hint.F("for more: {tail -n 50 %s}", logs[len(logs)-1]),
+			hint.F("unless you have changed the manifest, end the kubelet's pause: {systemctl restart %s}", kubelet),
 		}
 	case !s.started.IsZero():
 		cause.Text = term.Clean(fmt.Sprintf("%s runs, but does not work: %v", w.Program, s.refusal))
 		if len(logs) > 0 {
 			cause.Output = readContainerLog(ctx, logs[len(logs)-1]).lastError()
-			cause.Remedy = []string{hint.F("read its log: {tail -n 50 %s}", logs[len(logs)-1]).String()}
+			cause.Remedy = []hint.Text{hint.F("read its log: {tail -n 50 %s}", logs[len(logs)-1])}
 		}
 	case !m.KubeletRuns():
 		cause.Text, cause.File = "the kubelet is not running, so nothing starts "+w.Program, ""
 		cause.Output = LastError(ctx, m, kubelet)
-		cause.Remedy = []string{hint.F("{systemctl enable --now %s}", kubelet).String()}
+		cause.Remedy = []hint.Text{hint.F("{systemctl enable --now %s}", kubelet)}
 	default:
 		cause.Text = "the kubelet does not start " + w.Program
 		// The kubelet's other errors about the pod only say that no API server answers.
 		cause.Output = cmp.Or(LastError(ctx, m, kubelet, w.Name, "Error syncing pod"),
 			LastError(ctx, m, kubelet, w.Name))
-		cause.Remedy = []string{hint.F("read its log: {journalctl -u %s -n 50 --no-pager}", kubelet).String()}
+		cause.Remedy = []hint.Text{hint.F("read its log: {journalctl -u %s -n 50 --no-pager}", kubelet)}
 	}
 	return cause
 }

@@ -86,7 +86,7 @@ spec:
 			"var/log/pods/kube-system_kube-apiserver-m1_0f/kube-apiserver/2.log": at + " stderr F " + words + "\n",
 		})
 		got := PodKeepsCrashing(t.Context(), m, podOf(m, apiServer), time.Now())
-		if got == nil || strings.Contains(got.Remedy[0], "--etcd-servers=https://10.0.0.9:2379") != blamesEtcd {
+		if got == nil || strings.Contains(got.Remedy[0].String(), "--etcd-servers=https://10.0.0.9:2379") != blamesEtcd {
 			t.Errorf("%s: got %+v", words, got)
 		}
 	}

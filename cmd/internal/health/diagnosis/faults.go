@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
@@ -36,9 +35,10 @@ const (
 
 // Faults returns what an etcd's recent output and its restarts show. isStalled says that it runs, and serves
 // no request.
-func (s Start) Faults(ctx context.Context, c *control.Control, isStalled bool) (all []recovery.Cause) {
+func (s Start) Faults(ctx context.Context, c *control.Control, isStalled bool) (all []host.Cause) {
 	if isStalled && s.hangsInSync(ctx) {
 		hang := s.slowDisk("a write to etcd's disk has been hanging for over a second")
+		hang.Holds = true
 		all = append(all, *hang)
 	}
 	if full := s.saturation(); full != nil {
@@ -58,47 +58,47 @@ func (s Start) Faults(ctx context.Context, c *control.Control, isStalled bool) (
 }
 
 // complaints completes the table's words with what is known of this machine.
-func (s Start) complaints(all []recovery.Cause) []recovery.Cause {
+func (s Start) complaints(all []host.Cause) []host.Cause {
 	for i, c := range all {
-		if c.ID == recovery.SlowDisk {
+		if c.ID == host.SlowDisk {
 			all[i] = *s.slowDisk(c.Text)
-			all[i].Output = c.Output
+			all[i].Output, all[i].Seen = c.Output, c.Seen
 		}
 		s.nameDataDir(&all[i])
 	}
 	return all
 }
 
-func (s Start) slowDisk(text string) *recovery.Cause {
-	cause := causeOf(recovery.SlowDisk)
+func (s Start) slowDisk(text string) *host.Cause {
+	cause := causeOf(host.SlowDisk)
 	cause.Text = text
-	cause.Remedy = []string{
-		"stop whatever else writes to the disk of DATA_DIR, or give etcd a disk of its own, an SSD",
-		hint.F("for errors of that disk: {dmesg -T}").String(),
+	cause.Remedy = []hint.Text{
+		hint.Plain("stop whatever else writes to the disk of DATA_DIR, or give etcd a disk of its own, an SSD"),
+		hint.F("for errors of that disk: {dmesg -T}"),
 	}
 	s.nameDataDir(cause)
 	return cause
 }
 
 // Complaints returns the problems of an etcd that runs, the worst first.
-func (o Output) Complaints(ctx context.Context) (all []recovery.Cause) {
+func (o Output) Complaints(ctx context.Context) (all []host.Cause) {
 	for _, f := range o.problems(ctx) {
 		cause := o.explain(f)
 		switch f.ID {
 		case doctor.UnknownID:
 			continue
-		case recovery.SlowDisk:
+		case host.SlowDisk:
 			if f.Lines < 2 { // every disk has a slow moment
 				continue
 			}
 			cause.Text = fmt.Sprintf("the disk is slow: %d writes to etcd's log took over a second within two minutes", f.Lines)
-		case recovery.Plaintext:
+		case host.Plaintext:
 			i := slices.IndexFunc(o, plaintextPeer.MatchString)
 			if i < 0 { // a port scanner or a mistyped client
 				continue
 			}
 			cause.Output = Quote(o[i])
-		case recovery.LeaderChanges, recovery.PeerSilent:
+		case host.LeaderChanges, host.PeerSilent:
 		default:
 			if f.Severity < doctor.Serious {
 				continue
@@ -144,7 +144,7 @@ func (u *unitEnds) read(line []byte) {
 	}
 }
 
-func (s Start) unitRestarts(ctx context.Context) *recovery.Cause {
+func (s Start) unitRestarts(ctx context.Context) *host.Cause {
 	if s.etcd.Kind != host.Unit || time.Since(s.At) > restartsWithin {
 		return nil
 	}
@@ -153,23 +153,23 @@ func (s Start) unitRestarts(ctx context.Context) *recovery.Cause {
 	if ends.count < 2 && !ends.isOutOfMemory {
 		return nil
 	}
-	cause := s.restarted(ends.isOutOfMemory, term.Clean(ends.reason))
+	cause := s.restarted(ends.isOutOfMemory, term.Clean(ends.reason), s.At)
 	if !ends.isOutOfMemory {
 		cause.Likely = "a watchdog or another tool ends etcd, or etcd crashes"
-		cause.Remedy = []string{hint.F("read what precedes each end: {journalctl -u %s --since -10m}", s.etcd.Unit).String()}
+		cause.Remedy = []hint.Text{hint.F("read what precedes each end: {journalctl -u %s --since -10m}", s.etcd.Unit)}
 	}
 	return cause
 }
 
-func (s Start) podRestarts(ctx context.Context, c *control.Control) *recovery.Cause {
+func (s Start) podRestarts(ctx context.Context, c *control.Control) *host.Cause {
 	exit := LastContainerExit(ctx, s.machine, s.etcd)
 	if exit == nil || !keepsEnding(*exit, Changed(ctx, c, s.etcd), time.Now()) {
 		return nil
 	}
-	cause := s.restarted(exit.IsOutOfMemory(), term.Clean(exit.String()))
+	cause := s.restarted(exit.IsOutOfMemory(), term.Clean(exit.String()), exit.Finished)
 	if !exit.IsOutOfMemory() {
 		cause.Likely = "a failing liveness probe, a kubelet and a runtime with different cgroup drivers, or another tool"
-		cause.Remedy = []string{hint.F("see who ends etcd: {journalctl -u %s --since -10m}", KubeletUnit(s.machine)).String()}
+		cause.Remedy = []hint.Text{hint.F("see who ends etcd: {journalctl -u %s --since -10m}", KubeletUnit(s.machine))}
 	}
 	return cause
 }
@@ -185,20 +185,20 @@ func keepsEnding(exit ContainerExit, changed, now time.Time) bool {
 	return isRecent && (exit.IsOutOfMemory() || (wasRestart && hasServed))
 }
 
-func (s Start) restarted(isOutOfMemory bool, reason string) *recovery.Cause {
-	cause := &recovery.Cause{Kind: recovery.OfSurroundings, Text: "etcd has ended at least twice within minutes"}
+func (s Start) restarted(isOutOfMemory bool, reason string, seen time.Time) *host.Cause {
+	cause := &host.Cause{Kind: host.OfSurroundings, Text: "etcd has ended at least twice within minutes"}
 	if isOutOfMemory {
 		cause = s.outOfMemory()
 	}
-	cause.ID, cause.Output = recovery.Restarts, reason
+	cause.ID, cause.Output, cause.Seen = host.Restarts, reason, seen
 	return cause
 }
 
-func (s Start) outOfMemory() *recovery.Cause {
+func (s Start) outOfMemory() *host.Cause {
 	cause := causeOf(killed)
 	cause.File = s.etcd.File()
 	cause.Likely = "the memory limit in this file, or the machine's memory, is too small for the database"
-	cause.Remedy = []string{"raise that limit: etcd needs several times the database's size"}
+	cause.Remedy = []hint.Text{hint.Plain("raise that limit: etcd needs several times the database's size")}
 	return cause
 }
 
@@ -245,7 +245,7 @@ var (
 
 // saturation returns nil unless clients wait at a port that has all its connections. etcd logs nothing then,
 // and still answers on its other addresses.
-func (s Start) saturation() *recovery.Cause {
+func (s Start) saturation() *host.Cause {
 	limits, _ := os.ReadFile(s.proc("limits")) // only root can read all of these
 	files, _ := os.ReadDir(s.proc("fd"))
 	m := filesLimit.FindSubmatch(limits)
@@ -263,8 +263,8 @@ func (s Start) saturation() *recovery.Cause {
 		waiting, _ := strconv.ParseUint(socket[2], 16, 32)
 		isAtPort := func(url string) bool { return strings.HasSuffix(url, fmt.Sprint(":", port)) }
 		if waiting > 0 && slices.ContainsFunc(s.etcd.URLs("listen-client-urls"), isAtPort) {
-			cause := causeOf(openFiles)
-			cause.ID = recovery.Saturated
+			cause := causeOf(host.OpenFiles)
+			cause.ID, cause.Holds = host.Saturated, true
 			cause.Text = fmt.Sprintf("etcd accepts no more clients: it has %d open files of %d, and %d connections wait",
 				len(files), limit, waiting)
 			return cause

@@ -26,9 +26,9 @@ func TestComplaints(t *testing.T) {
 		want   []string
 	}{
 		"one slow write":       {Output{slow, busy, busy, busy}, nil},
-		"two":                  {Output{slow, busy, slow}, []string{recovery.SlowDisk}},
+		"two":                  {Output{slow, busy, slow}, []string{host.SlowDisk}},
 		"a client without TLS": {Output{client, client}, nil},
-		"a peer without TLS":   {Output{peer, client}, []string{recovery.Plaintext}},
+		"a peer without TLS":   {Output{peer, client}, []string{host.Plaintext}},
 	} {
 		var got []string
 		for _, cause := range c.output.Complaints(t.Context()) {
@@ -110,9 +110,9 @@ func TestLayoutAndScheme(t *testing.T) {
 				"  volumes: [{name: d, hostPath: {path: /data}}]\n")
 		}
 		e, got := &host.Detect(root).Etcds[0], ""
-		for _, cause := range []*recovery.Cause{Layout(e), Scheme(e, voters)} {
+		for _, cause := range []*host.Cause{Layout(e), Scheme(e, voters)} {
 			if cause != nil {
-				got += cause.Remedy[0]
+				got += cause.Remedy[0].String()
 			}
 		}
 		if !strings.Contains(got, c.remedy) || (got == "") != (c.remedy == "") {

@@ -16,7 +16,6 @@ import (
 	"github.com/coreos/go-systemd/v22/unit"
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -35,13 +34,12 @@ const (
 	fullDisk     = "disk-full"
 	failingDisk  = "disk-fails"
 	killed       = "killed"
-	openFiles    = "open-files"
 )
 
 // Obstacle returns what would now keep an etcd from starting, whatever its data; nil if nothing is known to.
 // ended is the result of [Start.Ended].
-func (s Start) Obstacle(ctx context.Context, c *control.Control, ended *recovery.Cause) *recovery.Cause {
-	if s.refusesStill(ended) {
+func (s Start) Obstacle(ctx context.Context, c *control.Control, ended *host.Cause) *host.Cause {
+	if ended != nil && ended.Holds {
 		return ended
 	}
 	return cmp.Or(s.findRefusedFlag(ctx), s.findTakenPort(ctx, c), s.findUnwritable())
@@ -49,23 +47,23 @@ func (s Start) Obstacle(ctx context.Context, c *control.Control, ended *recovery
 
 // refusesStill reports whether etcd has refused a setting, and neither its files nor its program have changed
 // since. That covers variables and pods, whose flags cannot be tried without a start.
-func (s Start) refusesStill(ended *recovery.Cause) bool {
-	if ended == nil || ended.ID != refusedFlags || ended.File == "" || s.unit.NeedsReload {
+func (s Start) refusesStill(ended *host.Cause) bool {
+	if ended.ID != refusedFlags || ended.File == "" || s.unit.NeedsReload {
 		return false
 	}
 	hasChanged := func(file string) bool {
 		info, err := os.Stat(s.machine.Path(file))
-		return err == nil && platform.ChangeTime(info) >= s.At.UnixNano()
+		return err == nil && platform.ChangeTime(info) >= ended.Seen.UnixNano()
 	}
 	return !slices.ContainsFunc(slices.Concat(s.etcd.Files, []string{ended.File, s.etcd.Path}), hasChanged)
 }
 
-func (s Start) findRefusedFlag(ctx context.Context) *recovery.Cause {
+func (s Start) findRefusedFlag(ctx context.Context) *host.Cause {
 	cause := Output{control.RefusedFlag(ctx, s.machine, s.etcd)}.End(ctx, false)
 	if cause == nil || cause.ID != refusedFlags {
 		return nil
 	}
-	cause.File = sourceOf(s.etcd, cause.Output)
+	cause.File, cause.Holds = sourceOf(s.etcd, cause.Output), true
 	return cause
 }
 
@@ -96,7 +94,7 @@ func sourceOf(e *host.Workload, line string) string {
 
 // findTakenPort counts an open port only if etcd was down before and after. One that crashes again and again
 // has its ports for a moment.
-func (s Start) findTakenPort(ctx context.Context, c *control.Control) *recovery.Cause {
+func (s Start) findTakenPort(ctx context.Context, c *control.Control) *host.Cause {
 	e := s.etcd
 	hasOwnNetwork := e.Kind != host.StaticPod && e.Container && e.Network != "host"
 	if !s.Down || hasOwnNetwork {
@@ -116,6 +114,7 @@ func (s Start) findTakenPort(ctx context.Context, c *control.Control) *recovery.
 	}
 	cause := causeOf(takenPort)
 	cause.Text += " at " + open[0]
+	cause.Holds = true
 	return cause
 }
 
@@ -126,13 +125,13 @@ func isOwnAddress(url string) bool {
 // logSegment is what etcd allocates for its log when it starts on new data.
 const logSegment = 64_000_000
 
-func (s Start) findUnwritable() *recovery.Cause {
+func (s Start) findUnwritable() *host.Cause {
 	for _, dir := range directoriesOf(s.etcd) {
 		at, err := disk.NearestDir(s.machine.Path(dir))
 		if err != nil {
 			continue // the check of the data reports it
 		}
-		var cause *recovery.Cause
+		var cause *host.Cause
 		var fs unix.Statfs_t
 		free, err := disk.FreeSpace(at)
 		switch {
@@ -148,6 +147,7 @@ func (s Start) findUnwritable() *recovery.Cause {
 		default:
 			continue
 		}
+		cause.Holds = true
 		return cause
 	}
 	return nil
@@ -165,7 +165,7 @@ var unloadable = []string{"unreadable", "encoding", "key", "unset"}
 
 // Certificates returns the first role of an etcd that fails, and whether that keeps the etcd from starting.
 // It returns nothing while a certificate has expired: `steward recover` replaces that first.
-func Certificates(roles []check.Result, e *host.Workload) (cause *recovery.Cause, isObstacle bool) {
+func Certificates(roles []check.Result, e *host.Workload) (cause *host.Cause, isObstacle bool) {
 	for _, r := range roles {
 		for _, p := range r.Problems {
 			if r.Holder != e.Name || !p.Fails || p.Level != check.Critical {
@@ -174,9 +174,9 @@ func Certificates(roles []check.Result, e *host.Workload) (cause *recovery.Cause
 			if p.Code == "expired" {
 				return nil, false
 			}
-			found := &recovery.Cause{
-				Kind: recovery.OfCertificates, Text: "etcd does not work as " + r.Role + ": " + p.Text,
-				File: fileAtFault(roles, r, p), Remedy: []string{p.Next},
+			found := &host.Cause{
+				Kind: host.OfCertificates, Text: "etcd does not work as " + r.Role + ": " + p.Text,
+				File: fileAtFault(roles, r, p), Remedy: []hint.Text{p.Next}, Holds: true,
 			}
 			if !isObstacle && slices.Contains(unloadable, p.Code) {
 				cause, isObstacle = found, true
@@ -216,7 +216,7 @@ const fstab = "/etc/fstab"
 
 // MissingMount returns nil unless the data of an etcd belongs on a file system that is not there. The
 // directory then looks empty, and says nothing about the data.
-func MissingMount(m *host.Machine, e *host.Workload) *recovery.Cause {
+func MissingMount(m *host.Machine, e *host.Workload) *host.Cause {
 	for _, dir := range directoriesOf(e) {
 		cause := UnmountedAbove(m, dir)
 		if cause != nil {
@@ -227,7 +227,7 @@ func MissingMount(m *host.Machine, e *host.Workload) *recovery.Cause {
 }
 
 // UnmountedAbove returns nil unless a directory belongs on a file system that is not there.
-func UnmountedAbove(m *host.Machine, dir string) *recovery.Cause {
+func UnmountedAbove(m *host.Machine, dir string) *host.Cause {
 	paths := []string{path.Clean(dir)}
 	target, err := disk.FollowLinks(m.Path(dir))
 	if err == nil && m.Root == "/" {
@@ -238,9 +238,9 @@ func UnmountedAbove(m *host.Machine, dir string) *recovery.Cause {
 			file := declaresMount(m, at)
 			d, err := disk.Inspect(m.Path(at))
 			if file != "" && err == nil && !d.Mount {
-				return &recovery.Cause{
-					Kind: recovery.OfMount, Text: "nothing is mounted at " + at, File: file,
-					Remedy: []string{hint.F("stop etcd if it runs, then: {systemctl start %s}", mountUnit(at)).String()},
+				return &host.Cause{
+					Kind: host.OfMount, Text: "nothing is mounted at " + at, File: file, Holds: true,
+					Remedy: []hint.Text{hint.F("stop etcd if it runs, then: {systemctl start %s}", mountUnit(at))},
 				}
 			}
 		}

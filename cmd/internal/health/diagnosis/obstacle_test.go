@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
 	"etcd-steward/membership/pki/check"
@@ -40,7 +40,7 @@ spec:
 `)
 }
 
-func diagnoseRoot(t *testing.T, root string) (ended, obstacle *recovery.Cause) {
+func diagnoseRoot(t *testing.T, root string) (ended, obstacle *host.Cause) {
 	m := host.Detect(root)
 	control := control.New(m)
 	s := Latest(t.Context(), control, forge.Must(m.Etcd("")))
@@ -60,7 +60,7 @@ func TestRefusedFlagOfPod(t *testing.T) {
 	fixture.Put(t, root, podLogs+"1.log", refusal)
 	age(root, "1.log", -time.Minute)
 	ended, obstacle := diagnoseRoot(t, root)
-	if ended == nil || ended.File != "/"+manifest || obstacle != ended {
+	if ended == nil || ended.File != "/"+manifest || obstacle != ended || !ended.Holds {
 		t.Fatalf("got %+v and %+v, want the flag and its manifest as both", ended, obstacle)
 	}
 
@@ -70,6 +70,9 @@ func TestRefusedFlagOfPod(t *testing.T) {
 	ended, obstacle = diagnoseRoot(t, root)
 	if ended == nil || obstacle != nil {
 		t.Errorf("after a change of the manifest: got %+v and %+v, want only the old error", ended, obstacle)
+	}
+	if ended != nil && (ended.Holds || time.Since(ended.Seen) < time.Minute || ended.Seen.IsZero()) {
+		t.Errorf("got %+v, want the time of that start, and no claim that the error holds", ended)
 	}
 }
 
@@ -101,7 +104,7 @@ func TestRefusedValue(t *testing.T) {
 		fixture.Put(t, root, podLogs+"0.log", `2027-01-01T03:00:00Z stderr F {"level":"warn",`+
 			`"ts":"2027-01-01T03:00:00Z","msg":"failed to verify flags","error":"`+refused+`"}`+"\n")
 		ended, _ := diagnoseRoot(t, root)
-		if ended == nil || !strings.Contains(ended.File+strings.Join(ended.Remedy, " "), manifest) ||
+		if ended == nil || !strings.Contains(ended.File+hint.Join(" ", ended.Remedy...).String(), manifest) ||
 			(ended.File != "") != strings.Contains(refused, "hourly") {
 			t.Errorf("%s: got %+v, want the manifest", refused, ended)
 		}
@@ -112,7 +115,7 @@ func TestTakenPort(t *testing.T) {
 	root, l := t.TempDir(), forge.Must(net.Listen("tcp", "127.0.0.1:0"))
 	writePod(t, root, "--listen-metrics-urls=http://"+l.Addr().String())
 	_, obstacle := diagnoseRoot(t, root)
-	if obstacle == nil || !strings.Contains(obstacle.Text, l.Addr().String()) {
+	if obstacle == nil || !obstacle.Holds || !strings.Contains(obstacle.Text, l.Addr().String()) {
 		t.Errorf("got %+v", obstacle)
 	}
 	forge.Must(0, l.Close())

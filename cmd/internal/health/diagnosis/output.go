@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/term"
 )
@@ -21,7 +22,7 @@ const endLines = 10
 
 // End returns why etcd has ended; nil if the output shows no error. hasFailed says that systemd has seen a
 // failure, so that there must be a reason.
-func (o Output) End(ctx context.Context, hasFailed bool) *recovery.Cause {
+func (o Output) End(ctx context.Context, hasFailed bool) *host.Cause {
 	found := slices.DeleteFunc(o.problems(ctx), func(f doctor.Found) bool {
 		isLate := int(f.Last.Line) > len(o)-endLines
 		canEnd := f.Severity == doctor.Fatal || (hasFailed && isLate && f.Severity == doctor.Serious)
@@ -48,8 +49,8 @@ func (o Output) problems(ctx context.Context) []doctor.Found {
 	return slices.DeleteFunc(report.Found, func(f doctor.Found) bool { return f.Over })
 }
 
-func (o Output) unknownEnd(ctx context.Context, hasFailed bool) *recovery.Cause {
-	cause := &recovery.Cause{Kind: recovery.OfUnknown, Text: "etcd has ended for a reason that steward does not know"}
+func (o Output) unknownEnd(ctx context.Context, hasFailed bool) *host.Cause {
+	cause := &host.Cause{Kind: host.OfUnknown, Text: "etcd has ended for a reason that steward does not know"}
 	for _, f := range o.problems(ctx) {
 		if f.ID == doctor.UnknownID && !isOfSystemd(o.lineOf(f)) {
 			cause.ID, cause.Output = f.ID, Quote(o.lineOf(f))
@@ -78,24 +79,25 @@ func (o Output) lineOf(f doctor.Found) string {
 	return o[f.Last.Line-1]
 }
 
-func (o Output) explain(f doctor.Found) *recovery.Cause {
+func (o Output) explain(f doctor.Found) *host.Cause {
 	cause := causeOf(f.ID)
 	cause.Output = Quote(o.lineOf(f))
+	if f.Last.Time != nil {
+		cause.Seen = *f.Last.Time
+	}
 	return cause
 }
 
 // causeOf returns the row of doctor's table that has an ID.
-func causeOf(id string) *recovery.Cause {
+func causeOf(id string) *host.Cause {
 	s := signature(id)
-	cause := &recovery.Cause{
-		Kind: recovery.OfSurroundings, ID: id, Text: s.Means, Likely: s.Cause,
+	cause := &host.Cause{
+		Kind: host.OfSurroundings, ID: id, Text: s.Means, Likely: s.Cause,
 		// health shows the same cause, so it has nothing to add.
-		Remedy: slices.DeleteFunc(slices.Clone(s.Next), func(step string) bool {
-			return strings.HasPrefix(step, "steward health")
-		}),
+		Remedy: slices.DeleteFunc(slices.Clone(s.Next), func(step hint.Text) bool { return step.Has("health") }),
 	}
 	if s.OfData {
-		cause.Kind = recovery.OfData
+		cause.Kind = host.OfData
 	}
 	return cause
 }

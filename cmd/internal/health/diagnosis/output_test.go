@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/tools/txtar"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/integration/forge"
+	"etcd-steward/internal/host"
 )
 
 // A breakage makes the next start of an etcd fail.
@@ -116,13 +116,13 @@ func downgrade(s *stage) {
 	s.use(s.version)
 }
 
-func endOf(t *testing.T, output string) *recovery.Cause {
+func endOf(t *testing.T, output string) *host.Cause {
 	return textsOf(linesOf(t.Context(), strings.NewReader(output)), time.Time{}).End(t.Context(), true)
 }
 
 func (b breakage) check(t *testing.T, output string) {
 	got := endOf(t, output)
-	isRightRow := (got.Kind == recovery.OfData) == b.ofData && got.Kind != recovery.OfUnknown &&
+	isRightRow := (got.Kind == host.OfData) == b.ofData && got.Kind != host.OfUnknown &&
 		got.ID == cmp.Or(b.id, got.ID)
 	if !isRightRow || !regexp.MustCompile(b.says).MatchString(got.Output) {
 		t.Errorf("got %+v, want %q (about the data: %t) from:\n%s", got, b.says, b.ofData, output)
@@ -160,21 +160,21 @@ func TestEnd(t *testing.T) {
 	for name, c := range map[string]struct {
 		output    Output
 		hasFailed bool
-		kind      recovery.CauseKind
+		kind      host.CauseKind
 		quotes    string
 	}{
 		"stopped in order":  {Output{stopped}, false, "", ""},
-		"a client's text":   {Output{forged, killed, failed}, true, recovery.OfUnknown, killed},
-		"nothing":           {nil, true, recovery.OfUnknown, ""},
-		"a wrapper's error": {Output{"start.sh: line 3: vault: not found", failed}, true, recovery.OfUnknown, "vault"},
-		"no program":        {Output{noFile, failed}, true, recovery.OfSurroundings, "/usr/bin/etcd"},
+		"a client's text":   {Output{forged, killed, failed}, true, host.OfUnknown, killed},
+		"nothing":           {nil, true, host.OfUnknown, ""},
+		"a wrapper's error": {Output{"start.sh: line 3: vault: not found", failed}, true, host.OfUnknown, "vault"},
+		"no program":        {Output{noFile, failed}, true, host.OfSurroundings, "/usr/bin/etcd"},
 		"an unknown error": {
-			Output{`{"level":"fatal","msg":"new","error":"odd\u001b[2J"}`}, false, recovery.OfUnknown, "new: odd",
+			Output{`{"level":"fatal","msg":"new","error":"odd\u001b[2J"}`}, false, host.OfUnknown, "new: odd",
 		},
 	} {
 		got := c.output.End(t.Context(), c.hasFailed)
 		if got == nil {
-			got = new(recovery.Cause)
+			got = new(host.Cause)
 		}
 		if got.Kind != c.kind || !strings.Contains(got.Output, c.quotes) || strings.Contains(got.Output, "\x1b") {
 			t.Errorf("%s: got %+v, want %q with %q", name, got, c.kind, c.quotes)

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
 	"time"
 
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
@@ -69,7 +67,7 @@ var processExit = regexp.MustCompile(`systemd\[1\]: \S+: Main process exited`)
 
 // kubeletFailure returns nil unless the kubelet has failed since a time. A single failure may be that of a
 // runtime which was not ready, so only the second one is final.
-func kubeletFailure(ctx context.Context, c *control.Control, since time.Time) *control.Failure {
+func kubeletFailure(ctx context.Context, c *control.Control, since time.Time) *host.Cause {
 	unit := KubeletUnit(c.Machine)
 	st, err := c.Services.State(ctx, unit)
 	if err != nil || (st.Sub != "auto-restart" && st.Active != "failed") || st.Started.Before(since) {
@@ -85,8 +83,8 @@ func kubeletFailure(ctx context.Context, c *control.Control, since time.Time) *c
 		return nil
 	}
 	reason := cmp.Or(LastError(ctx, c.Machine, unit), st.Result)
-	return &control.Failure{
-		At: st.Started, Final: true,
-		Err: fail.Hint(fmt.Errorf("the kubelet keeps failing: %s", reason), hint.F("{journalctl -u %s -n 50}", unit)),
+	return &host.Cause{
+		Kind: host.OfSurroundings, ID: host.KubeletDown, Text: "the kubelet keeps failing: " + reason,
+		Remedy: []hint.Text{hint.F("{journalctl -u %s -n 50}", unit)}, Seen: st.Started, Holds: true, Final: true,
 	}
 }

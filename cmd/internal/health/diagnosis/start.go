@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -15,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/recovery"
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
@@ -114,7 +110,7 @@ const journalLag = 300 * time.Millisecond
 const fileClockLag = 20 * time.Millisecond
 
 // Ended returns why the start has ended; nil if etcd runs, was stopped in order, or has left no error.
-func (s Start) Ended(ctx context.Context) *recovery.Cause {
+func (s Start) Ended(ctx context.Context) *host.Cause {
 	if !s.Down {
 		return nil
 	}
@@ -139,29 +135,31 @@ func (s Start) Ended(ctx context.Context) *recovery.Cause {
 	}
 	if cause.ID == refusedFlags { // the table's remedy begins with a search for the file
 		if cause.File = sourceOf(s.etcd, cause.Output); cause.File != "" {
-			cause.Remedy = []string{"remove or correct that flag in this file"}
+			cause.Remedy = []hint.Text{hint.Plain("remove or correct that flag in this file")}
 		} else if len(s.etcd.Files) > 0 {
-			cause.Remedy = []string{"correct the setting that etcd names in " + strings.Join(s.etcd.Files, " or ")}
+			cause.Remedy = []hint.Text{hint.F("correct the setting that etcd names in %s", strings.Join(s.etcd.Files, " or "))}
 		}
 	}
 	dir := s.nameDataDir(cause)
 	denied := deniedFile.FindStringSubmatch(cause.Output)
 	if denied != nil && !strings.HasPrefix(denied[1], dir) { // the table's remedy is for the data
 		cause.File, cause.Likely = denied[1], ""
-		cause.Remedy = []string{"namei -l " + denied[1] + "  # then let etcd's user read the file"}
+		cause.Remedy = []hint.Text{hint.F("{namei -l %s}  # then let etcd's user read the file", denied[1])}
 	}
-	if cause.Kind == recovery.OfUnknown {
-		cause.Remedy = []string{s.readLog().String()}
+	if cause.Kind == host.OfUnknown {
+		cause.Remedy = []hint.Text{s.readLog()}
 	}
+	cause.Seen = s.At
+	cause.Holds = s.refusesStill(cause)
 	return cause
 }
 
 // nameDataDir puts etcd's data directory into a remedy, and returns it.
-func (s Start) nameDataDir(cause *recovery.Cause) string {
+func (s Start) nameDataDir(cause *host.Cause) string {
 	dir, err := s.etcd.DataDir()
 	if err == nil && plainPath.MatchString(dir) {
 		for i, step := range cause.Remedy {
-			cause.Remedy[i] = strings.ReplaceAll(step, "DATA_DIR", dir)
+			cause.Remedy[i] = step.Reword(strings.NewReplacer("DATA_DIR", dir).Replace)
 		}
 	}
 	return dir
@@ -255,7 +253,7 @@ func NewControl(m *host.Machine) *control.Control {
 }
 
 func latestFailure(ctx context.Context, c *control.Control, e *host.Workload, since time.Time,
-) *control.Failure {
+) *host.Cause {
 	s := Latest(ctx, c, e)
 	if s.Down && e.Kind == host.StaticPod {
 		if failure := kubeletFailure(ctx, c, since); failure != nil {
@@ -269,17 +267,9 @@ func latestFailure(ctx context.Context, c *control.Control, e *host.Workload, si
 	if cause == nil {
 		return nil
 	}
-	text := fmt.Sprintf("%s has ended: %s", e.Label(), cause.Text)
-	if cause.Output != "" {
-		text += fmt.Sprintf(" (%s)", cause.Output)
-	}
-	if cause.File != "" { // a plan can have copied the setting into a file of its own
-		text += ", in " + cause.File
-	}
-	isFatal := cause.ID == doctor.UnknownID || cause.ID == killed ||
-		signature(cause.ID).Severity == doctor.Fatal
-	return &control.Failure{
-		At: s.At, Err: fail.Hint(errors.New(text), hint.F("{steward doctor} names the remedy")),
-		Final: isFatal || s.unit.Active == "failed",
-	}
+	cause.Text = e.Label() + " has ended: " + cause.Text
+	cause.Remedy = hint.List("{steward doctor} names the remedy")
+	cause.Final = cause.ID == doctor.UnknownID || cause.ID == killed ||
+		signature(cause.ID).Severity == doctor.Fatal || s.unit.Active == "failed"
+	return cause
 }

@@ -81,7 +81,7 @@ func Recover(ctx context.Context, s *session.Session, o RecoverOptions) error {
 	question := "Install these files?"
 	restart := len(r.Stale) > 0 && len(r.Due()) == 0 && !o.NoRestart
 	again := hint.F("{steward tls recover %s}", s.RetypeEach("config", "ca", "ca-key", "identity", "answers",
-		"allow-new-names", "validity", "kubernetes", "etcd")).String()
+		"allow-new-names", "validity", "kubernetes", "etcd"))
 	if !restart {
 		s.Caution("%s", a.Kubernetes.caution())
 	} else {
@@ -109,7 +109,7 @@ func Recover(ctx context.Context, s *session.Session, o RecoverOptions) error {
 }
 
 func (a recoverAnswer) carryOut(ctx context.Context, s *session.Session, r *renew.Recovery, restart bool,
-	again string,
+	again hint.Text,
 ) error {
 	err := r.Install(ctx)
 	if err == nil {
@@ -130,7 +130,7 @@ func (a recoverAnswer) carryOut(ctx context.Context, s *session.Session, r *rene
 		return err
 	}
 	if a.Kubernetes == nil {
-		noteKubernetes(s, hint.Parse(again))
+		noteKubernetes(s, again)
 	}
 	return cmp.Or(r.Verdict(a.Members, again), a.Kubernetes.verdict())
 }

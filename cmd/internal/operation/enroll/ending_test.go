@@ -8,6 +8,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -71,7 +72,7 @@ func TestLastScreenHasWhatToKeep(t *testing.T) {
 			r.Masters = make([]trust.Pin, 9)
 			r.hosts.Masters = r.Masters[:7]
 			r.hosts.Janitors = r.Masters[7:]
-			r.Retention = retentionResult{Problem: "denied", Command: r.Join, where: "elsewhere"}
+			r.Retention = retentionResult{Problem: "denied", Command: hint.Plain(r.Join), where: "elsewhere"}
 			r.Secondaries = []secondaryResult{{Etcd: "events"}}
 			r.leavesOut = true
 		}, []string{move, newCode, "NOT IN THE BACKUPS"}},

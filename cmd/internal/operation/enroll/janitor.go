@@ -155,7 +155,7 @@ func (u *setupRun) proveJanitor(ctx context.Context) (err error) {
 	if _, err := pruning.Scheduled(ctx, cl, u.Config.Encryption.None, verify.Options{
 		Repo: r, Host: session.Hostname(), Scratch: scratch, Progress: u.Bars.Update,
 	}); fail.ExitCode(err) == fail.Unsafe { // a large first prune needs a person
-		u.result.Retention.Problem, u.result.Retention.Command = err.Error(), fail.HintOf(err)
+		u.result.Retention.Problem, u.result.Retention.Command = err.Error(), fail.AdviceOf(err)
 	} else if err != nil {
 		return err
 	}

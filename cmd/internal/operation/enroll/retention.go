@@ -20,8 +20,8 @@ import (
 type retentionResult struct {
 	Policy string `json:"policy"`
 	// Problem is why they are not, and Command what changes that.
-	Problem string `json:"problem,omitempty"`
-	Command string `json:"command,omitempty"`
+	Problem string    `json:"problem,omitempty"`
+	Command hint.Text `json:"command,omitzero"`
 
 	where     string // to run Command, if not here
 	elsewhere bool   // this machine cannot or must not prune
@@ -85,7 +85,7 @@ func checkRetention(ctx context.Context, cfg *config.Config, r *repo.Repo) reten
 		pruning.NoteDenied(ctx, r, now)
 	} else if err := pruning.CheckHost(ctx, r, cl, session.Hostname()); errors.Is(err, pruning.ErrOtherHost) {
 		if out.elsewhere = cl.Prune.Host != ""; !out.elsewhere {
-			out.Problem, out.Command = err.Error(), fail.HintOf(err)
+			out.Problem, out.Command = err.Error(), fail.AdviceOf(err)
 		}
 		return out
 	}
@@ -96,7 +96,7 @@ func checkRetention(ctx context.Context, cfg *config.Config, r *repo.Repo) reten
 	}
 	switch {
 	case err != nil:
-		out.Problem, out.Command = err.Error(), hint.F("{steward health}").String()
+		out.Problem, out.Command = err.Error(), hint.F("{steward health}")
 	case lapse != nil && out.elsewhere:
 		out.Problem = lapse.Why
 		out.where, out.Command = pruning.Elsewhere(r, cfg)

@@ -33,7 +33,7 @@ func (u *setupRun) warnOfLayout(context.Context) error {
 	for i := range m.Etcds {
 		err := cluster.CheckLayout(m, &m.Etcds[i])
 		if err != nil {
-			u.Warn("a restore would refuse this machine: %v; %s", err, fail.HintOf(err))
+			u.Warn("a restore would refuse this machine: %v; %s", err, fail.AdviceOf(err))
 		}
 	}
 	return nil

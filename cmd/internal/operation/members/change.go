@@ -277,7 +277,7 @@ func (m *Change) inviteOthers(ctx context.Context, c *change.Operation) error {
 	}
 	var lines []hint.Text
 	for _, line := range c.Invitations() {
-		lines = append(lines, hint.Parse(line).Map(func(next hint.Command) hint.Command {
+		lines = append(lines, line.Map(func(next hint.Command) hint.Command {
 			return hint.Command{Words: slices.Concat(next.Words, loginFlags(m.Session))}
 		}))
 	}

@@ -169,8 +169,8 @@ func (m *Change) noteLeftWithoutStore(ctx context.Context, c *change.Operation) 
 	}
 	now, err := membership.Read(v)
 	grow := membership.Advise(v, membership.Place{}, 0).Grow()
-	if err == nil && len(now.Members) < 3 && strings.HasPrefix(grow, "steward member add ") {
+	if err == nil && len(now.Members) < 3 && grow.Has("member add") && !grow.Has("member update") {
 		m.Note("the cluster tolerates no failure yet; on the next new machine: %s",
-			hint.F("{%s %s}", hint.Parse(grow), m.reachFlags(now.Specs(), 0)).Elsewhere())
+			hint.F("{%s %s}", grow, m.reachFlags(now.Specs(), 0)).Elsewhere())
 	}
 }

@@ -107,8 +107,8 @@ func (u *Maintenance) RequirePassed(gates []membership.Gate) error {
 		return nil
 	}
 	place := session.RestorePlace(u.Session, u.Machine())
-	if next := membership.Advise(u.View, place, 0).Next(); next != "" {
-		return fail.Hint(err, hint.Parse(next))
+	if next := membership.Advise(u.View, place, 0).Next(); !next.IsZero() {
+		return fail.Hint(err, next.Here())
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func FreeSpace(ctx context.Context, s *session.Session, o NospaceOptions) error 
 	}
 	for _, g := range u.Etcd.Space().Narrow(u.View, plan.Defrag) { // compaction may reduce the data in use
 		s.Warn("%s: without room it cannot be defragmented, and the alarm stays; %s", g,
-			hint.Parse(g.Safe))
+			g.Safe)
 	}
 	if plan.Needed && s.Config.Store == "" && !o.NoBackup {
 		s.Warn("no backup is taken first; name a store for one with --store")

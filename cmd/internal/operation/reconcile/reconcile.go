@@ -113,7 +113,8 @@ func Verify(ctx context.Context, s *session.Session, v Request) (err error) {
 
 // commandsAt returns a function that completes `steward kube` commands with a restore point, and with the
 // flags of this call that they need.
-func (v *Request) commandsAt(c *session.Session, at verify.Restore) func(string) string {
+func (v *Request) commandsAt(c *session.Session, at verify.Restore,
+) func(string, kube.Ref, ...string) hint.Text {
 	flag := func(name, value string) []string { return c.Words(session.Valued(name, value)) }
 	history := v.Objects.File.Args()
 	if history == nil {
@@ -124,15 +125,15 @@ func (v *Request) commandsAt(c *session.Session, at verify.Restore) func(string)
 		c.Retype("identity", "trust", "allow-unsigned", "etcd-prefix"),
 		flag("without-segment", v.At.Without))
 	server := append(flag("kubeconfig", v.API.Kubeconfig), flag("context", v.API.Context)...)
-	return func(arguments string) string {
+	return func(verb string, object kube.Ref, flags ...string) hint.Text {
 		own := flag("encryption-config", v.Objects.EncryptionConfig)
-		switch verb, _, _ := strings.Cut(arguments, " "); verb {
+		switch verb {
 		case "verify":
 			own = slices.Concat(server, c.Retype("restored-at", "bump-revision", "api-server", "accept"))
 		case "apply":
 			own = slices.Concat(server, own)
 		}
-		return "steward kube " + arguments + " " + hint.Command{Words: slices.Concat(source, own)}.String()
+		return hint.F("{steward kube %s %s %s %s %s}", verb, object.Words(), flags, source, own)
 	}
 }
 
@@ -140,7 +141,7 @@ func (v *Request) commandsAt(c *session.Session, at verify.Restore) func(string)
 func completeResult(c *session.Session, r verify.Result) *verify.Result {
 	r.Findings = slices.Clone(r.Findings)
 	for i, f := range r.Findings {
-		r.Findings[i].Next = c.Complete(hint.Parse(f.Next)).String()
+		r.Findings[i].Next = c.Complete(f.Next)
 	}
 	return &r
 }
@@ -305,7 +306,7 @@ func controlPlaneError(open []converge.Finding) error {
 		subject := strings.TrimSpace(string(f.Component) + " " + cmp.Or(f.Object.String(), f.Node))
 		messages = append(messages, subject+": "+f.Message)
 	}
-	return session.Wanting(hint.Parse(open[0].Next), "%s", strings.Join(messages, "; "))
+	return session.Wanting(open[0].Next, "%s", strings.Join(messages, "; "))
 }
 
 // controlPlaneProblems leaves out the findings about nodes, workloads and other objects of the cluster.

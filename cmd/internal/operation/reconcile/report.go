@@ -218,8 +218,8 @@ func printFindings(p *term.Page, title string, all []converge.Finding) {
 			}
 			printWrapped(p, indent+"- ", line)
 		}
-		if f.Next != "" && !advised[f.Next] {
-			advised[f.Next] = true
+		if !f.Next.IsZero() && !advised[f.Next.String()] {
+			advised[f.Next.String()] = true
 			p.Line("%snext: %s", indent, f.Next)
 		}
 	}

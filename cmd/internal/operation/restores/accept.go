@@ -56,9 +56,9 @@ func recordFile(ctx context.Context, s *session.Session, res *restore.Result, ou
 		return
 	}
 	res.Notes = slices.DeleteFunc(res.Notes,
-		func(note string) bool { return strings.Contains(note, timeline.AcceptCommand) })
+		func(note string) bool { return strings.Contains(note, timeline.AcceptCommand.String()) })
 	res.Recorded = session.ExplainRestore(ctx, s, res.ClusterID, res.NewRevision) && !outsider
 	if !res.Recorded {
-		res.Accept = strings.Fields(timeline.AcceptCommand)
+		res.Accept = timeline.AcceptCommand.Commands()[0].Words
 	}
 }

@@ -267,7 +267,7 @@ func askMoveTasks(ctx context.Context, client *api.Client, m *install.AddressMap
 func (c checklist) addMove(t moveTasks) {
 	for _, task := range t.tasks {
 		task = task.Clean()
-		c.item(task.Object.Name+": "+task.Message+":", hint.Plain(task.Next))
+		c.item(task.Object.Name+": "+task.Message+":", task.Next)
 	}
 	if t.incomplete {
 		c.item("Update the old site's nodes and ConfigMaps, as `kube verify` says.")

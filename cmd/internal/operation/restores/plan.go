@@ -267,7 +267,7 @@ func refuseDistribution(s *session.Session) error {
 	}
 	point := s.RetypeEach(pointFlags...)
 	args := host.ExportArgs(append(point, s.CommonArgs()...))
-	return m.RefuseRestore(hint.Command{Words: args}.String())
+	return m.RefuseRestore(args)
 }
 
 const useDataDir = "if you start etcd yourself, use `steward restore data-dir` instead"

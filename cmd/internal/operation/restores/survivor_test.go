@@ -52,7 +52,7 @@ func TestRefuseRestart(t *testing.T) {
 		}
 		return refuseRestart(etcds, []survivor.Source{from})
 	}
-	if err := refused(own); fail.ExitCode(err) != fail.Unsafe || fail.HintOf(err) != own.Stop {
+	if err := refused(own); fail.ExitCode(err) != fail.Unsafe || fail.AdviceOf(err).String() != own.Stop {
 		t.Errorf("got %v", err)
 	}
 	if err := refused(other); err != nil {
@@ -111,7 +111,7 @@ func TestProgramOfContainer(t *testing.T) {
 	if err := os.RemoveAll(call.Flags.StateDir); err != nil {
 		t.Fatal(err)
 	}
-	if err := find(t.Context()); !strings.Contains(fail.HintOf(err), "--etcd-binary") {
+	if err := find(t.Context()); !strings.Contains(fail.AdviceOf(err).String(), "--etcd-binary") {
 		t.Errorf("without a process: %v", err)
 	}
 }

@@ -84,7 +84,7 @@ func FindCauses(ctx context.Context, own Member, f *recovery.Master) {
 	if len(voters) == 0 {
 		voters = recovery.Voters([]recovery.Master{{Sides: f.Sides}})
 	}
-	for _, c := range []*recovery.Cause{diagnosis.Layout(e), diagnosis.Scheme(e, voters)} {
+	for _, c := range []*host.Cause{diagnosis.Layout(e), diagnosis.Scheme(e, voters)} {
 		if c != nil {
 			f.Faults = append(f.Faults, *c)
 		}
@@ -232,9 +232,8 @@ func Foresee(ctx context.Context, s *session.Session, k *checkup.Checkup, in *he
 	addCauses(in, f, outlook.Cause)
 	if ownSide(f) != nil && m.Owner == nil && os.Geteuid() == 0 {
 		if failing := diagnosis.FailingProgram(ctx, m, diagnosis.EtcdStarted(m)); failing != nil {
-			fault := faultOf(*failing, f)
-			fault.Text += notOfEtcd
-			in.Examined.ControlPlane = &fault
+			failing.Text += notOfEtcd
+			in.Examined.ControlPlane = failing
 		}
 	}
 	return outlook
@@ -243,37 +242,22 @@ func Foresee(ctx context.Context, s *session.Session, k *checkup.Checkup, in *he
 const notOfEtcd = "; etcd must not be restored for that"
 
 // addCauses hands health the cause that leads, if there is one, and those that are worth a warning.
-func addCauses(in *health.Input, f recovery.Master, lead *recovery.Cause) {
+func addCauses(in *health.Input, f recovery.Master, lead *host.Cause) {
 	here := &in.Examined
 	// For a split brain or expired certificates, health has compared more than one machine can show.
 	isExplained := slices.ContainsFunc(f.Findings, func(found health.Finding) bool {
 		return found.Cause != "" && found.Cause != health.CauseObstacle && !found.Kind.OfBackups()
 	})
-	isKnown := lead == nil || lead.ID == diagnosis.Forced || isExplained ||
-		(in.Obstacle != nil && in.Obstacle.Text == lead.Text)
+	here.Member = f.Self.Label()
+	isKnown := lead == nil || lead.ID == host.ForcesNew || isExplained || in.Obstacle.Is(*lead)
 	if !isKnown {
-		fault := faultOf(*lead, f)
-		fault.Leads, fault.Next = true, hint.Join("; ", fault.Next, hint.F("then: {steward recover}"))
-		here.Faults = append(here.Faults, fault)
-		in.Obstacle = &health.Obstacle{
-			Text: lead.Text, LastError: lead.Output, Next: fault.Next, Manual: true,
-		}
+		lead.Remedy = []hint.Text{lead.Next(), hint.F("then: {steward recover}")}
+		here.Faults, in.Obstacle = append(here.Faults, *lead), lead
 	}
 	for _, c := range f.Faults {
-		if c.IsAlarm() && (isKnown || c.Text != lead.Text) {
-			here.Faults = append(here.Faults, faultOf(c, f))
+		if c.IsAlarm() && (isKnown || !lead.Is(c)) {
+			here.Faults = append(here.Faults, c)
 		}
-	}
-}
-
-func faultOf(c recovery.Cause, f recovery.Master) host.Fault {
-	var steps []hint.Text
-	for _, step := range c.Remedy {
-		steps = append(steps, hint.Parse(step))
-	}
-	return host.Fault{
-		Member: f.Self.Label(), Text: c.Text, Evidence: joinGiven(c.Output, c.File, c.Likely),
-		Next: hint.Join("; ", steps...).Or(hint.Plain("remove the cause")), IsSlowDisk: c.ID == recovery.SlowDisk,
 	}
 }
 
@@ -295,11 +279,11 @@ func leadWithCauses(ctx context.Context, own Member, found []doctor.Found) []doc
 		isRestart := f.ID == doctor.UnknownID && f.Over && strings.Contains(f.Example, "starting an etcd server")
 		// An etcd that still lacks a quorum keeps saying so.
 		isPast := f.Last.Time != nil && time.Since(*f.Last.Time) > diagnosis.Present
-		return isRestart || (f.ID == recovery.NoQuorum && !f.Over && isPast && !own.Start.Down)
+		return isRestart || (f.ID == host.NoQuorum && !f.Over && isPast && !own.Start.Down)
 	})
 	causes, lead := recovery.Causes([]recovery.Master{f}), []doctor.Found{}
 	if !own.Start.Down && (len(causes) == 0 || !causes[0].Lasts()) {
-		lead = crashing(ctx, own.Machine, f)
+		lead = crashing(ctx, own.Machine)
 	}
 	for _, c := range causes {
 		i := slices.IndexFunc(rest, func(f doctor.Found) bool { return f.ID == c.ID && !f.Over })
@@ -309,31 +293,31 @@ func leadWithCauses(ctx context.Context, own Member, found []doctor.Found) []doc
 				rest[i].Next = c.Remedy
 			}
 			lead, rest = append(lead, rest[i]), slices.Delete(rest, i, i+1)
-		case c.IsAlarm(), c.Lasts() && c.Kind != recovery.OfUnknown && (own.Start.Down || len(found) > 0):
-			lead = append(lead, foundOf(c, f, own.Start.Down))
+		case c.IsAlarm(), c.Lasts() && c.Kind != host.OfUnknown && (own.Start.Down || len(found) > 0):
+			lead = append(lead, foundOf(c, own.Start.Down))
 		}
 	}
 	return append(lead, rest...)
 }
 
 // crashing returns the first program of the control plane that cannot run, if there is one.
-func crashing(ctx context.Context, m *host.Machine, f recovery.Master) []doctor.Found {
+func crashing(ctx context.Context, m *host.Machine) []doctor.Found {
 	c := diagnosis.FailingProgramByFiles(ctx, m, diagnosis.EtcdStarted(m))
 	if c == nil {
 		return []doctor.Found{}
 	}
 	c.ID, c.Text = "control-plane", c.Text+notOfEtcd
-	return []doctor.Found{foundOf(*c, f, false)}
+	return []doctor.Found{foundOf(*c, false)}
 }
 
 // foundOf describes a cause that etcd's log does not show.
-func foundOf(c recovery.Cause, f recovery.Master, isDown bool) doctor.Found {
+func foundOf(c host.Cause, isDown bool) doctor.Found {
 	found := doctor.Found{
 		ID: cmp.Or(c.ID, string(c.Kind)), Severity: doctor.Warning, Means: c.Text, Example: c.Output,
 		Cause: joinGiven(c.File, c.Likely), Next: c.Remedy,
 	}
 	if len(found.Next) == 0 {
-		found.Next = []string{faultOf(c, f).Next.String()}
+		found.Next = []hint.Text{c.Next()}
 	}
 	if isDown {
 		found.Severity = doctor.Fatal

@@ -61,7 +61,7 @@ func TestDoctorNamesManifest(t *testing.T) {
 		root := t.TempDir()
 		fixture.Put(t, root, "proc/self/.keep", "")
 		fixture.Put(t, root, "etc/kubernetes/manifests/"+name, x.text)
-		got := crashing(t.Context(), host.Detect(root), recovery.Master{})
+		got := crashing(t.Context(), host.Detect(root))
 		if (len(got) == 0) != (x.want == "") || (len(got) > 0 && !strings.Contains(got[0].Means, x.want)) {
 			t.Errorf("only %s: got %+v, want %q", name, got, x.want)
 		}

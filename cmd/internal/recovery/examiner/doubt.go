@@ -9,7 +9,6 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health/diagnosis"
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -20,7 +19,7 @@ import (
 // are breaks in history, which package timeline finds.
 type Doubt struct {
 	// Cause is nil if there is no sign.
-	Cause *recovery.Cause
+	Cause *host.Cause
 	// Earlier are the directories with other data, the one with the highest revision first.
 	Earlier []EarlierData
 }
@@ -69,11 +68,11 @@ func (s Suspect) Doubt(ctx context.Context) (d Doubt) {
 		d.Cause = cmp.Or(diagnosis.MissingMount(s.Machine, s.Etcd), d.Cause)
 	}
 	if !isStored && s.Remembered != "" && s.Remembered.Time().Before(founding.At) {
-		d.Cause = cmp.Or(d.Cause, &recovery.Cause{
-			Kind: recovery.OfEarlierData,
+		d.Cause = cmp.Or(d.Cause, &host.Cause{
+			Kind: host.OfEarlierData, Holds: true,
 			Text: fmt.Sprintf("stewardd remembers the earlier backup %s of %s in %s", s.Remembered,
 				term.Time(s.Remembered.Time()), s.Store),
-			Remedy: []string{hint.F("to get that data back, repair or mount the store, then: {steward recover}").String()},
+			Remedy: []hint.Text{hint.F("to get that data back, repair or mount the store, then: {steward recover}")},
 		})
 	}
 	return d

@@ -69,22 +69,27 @@ func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in
 		if found.IsExplained(ctx, k.Repo) {
 			here.Surplus = fact.Found(false)
 		} else {
-			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
+			in.Surplus = &host.Cause{
+				Kind: host.OfEarlierData, Text: found.String(), Holds: true,
+				Remedy: []hint.Text{found.Save()},
+			}
 		}
 	}
 }
 
 func findDoubt(ctx context.Context, suspect Suspect, in *health.Input) {
-	d, here := suspect.Doubt(ctx), &in.Examined
+	d := suspect.Doubt(ctx)
 	if d.Cause == nil {
 		return
 	}
-	here.Doubt = "it began at " + term.Time(suspect.Founding.At) + ", and " + d.Cause.Text
-	here.DoubtNext = recovery.DoubtAdvice(*d.Cause, suspect.Etcd.Member())
+	doubt := *d.Cause
+	doubt.Text = "it began at " + term.Time(suspect.Founding.At) + ", and " + doubt.Text
+	doubt.Remedy = []hint.Text{recovery.DoubtAdvice(*d.Cause, suspect.Etcd.Member())}
 	// The earlier cluster may still run on the other masters, and then neither command is right.
 	if slices.ContainsFunc(d.Earlier, func(e EarlierData) bool { return len(e.Voters) > 1 }) {
-		here.DoubtNext = hint.F("to ask the other masters, and for the ways on: {steward recover}")
+		doubt.Remedy = hint.List("to ask the other masters, and for the ways on: {steward recover}")
 	}
+	in.Examined.Doubt = &doubt
 }
 
 // primaryMembers asks the machine's main etcd for its members, if a further one misses some of its own.
@@ -155,17 +160,18 @@ func AskOwnPeerPort(ctx context.Context, m *host.Machine, e *host.Workload,
 }
 
 // findMoved returns nil unless an etcd of this machine runs at another address than its cluster knows.
-func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *host.Cause {
 	members, at := AskOwnPeerPort(ctx, m, e)
 	i := slices.IndexFunc(members, func(listed probe.Member) bool { return listed.Name == e.Member() })
 	leadsHere := func(u string) bool { return address.CheckHere(u) == nil }
 	if i < 0 || len(members[i].PeerURLs) == 0 || slices.ContainsFunc(members[i].PeerURLs, leadsHere) {
 		return nil
 	}
-	return &health.Obstacle{
+	return &host.Cause{
+		Kind: host.OfSettings, ID: host.AddressChanged, Holds: true,
 		Text: fmt.Sprintf("this machine has a new address: its settings have %s, but the members look for each other by their list, which has %s",
 			at, members[i].PeerURLs[0]),
-		Next: hint.F("give the machines their old addresses and settings back; if all have moved for good, stop etcd on each, then on one: {steward restore survivor}"),
+		Remedy: hint.List("give the machines their old addresses and settings back; if all have moved for good, stop etcd on each, then on one: {steward restore survivor}"),
 	}
 }
 
@@ -179,7 +185,7 @@ const thoroughTimeout = 30 * time.Second
 func NewCheckup(s *session.Session) (*checkup.Checkup, error) {
 	k := &checkup.Checkup{
 		StateDir: s.StateDir(),
-		Config:   s.Config, Machine: s.Machine(), Hint: session.HintFor,
+		Config:   s.Config, Machine: s.Machine(), Hint: session.AdviceFor,
 		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.Silent().Repository(ctx) },
 	}
 	var err error

@@ -19,7 +19,7 @@ type Member struct {
 	Etcd  *host.Workload
 	Start diagnosis.Start
 	// Ended is the result of [diagnosis.Start.Ended].
-	Ended *recovery.Cause
+	Ended *host.Cause
 	Roles []check.Result
 	// Doubt is that about an etcd that runs.
 	Doubt Doubt
@@ -63,7 +63,7 @@ func (m Member) addDoubt(ctx context.Context, f *recovery.Master) {
 	isInUsualPlace := func(d EarlierData) bool { return slices.Contains(usualDirectories, d.Dir) }
 	switch {
 	case f.Doubt == nil:
-	case f.Doubt.Kind == recovery.OfMount:
+	case f.Doubt.Kind == host.OfMount:
 		f.Obstacle = f.Doubt
 	case slices.ContainsFunc(m.Doubt.Earlier, isInUsualPlace):
 		known := *f
@@ -93,7 +93,7 @@ func hasNoKey(d recovery.Disk) bool {
 }
 
 // misdirect records that the data is not in etcd's directory, which is then no evidence.
-func misdirect(f *recovery.Master, cause *recovery.Cause, why string) {
+func misdirect(f *recovery.Master, cause *host.Cause, why string) {
 	f.Obstacle = cause
 	f.Disk = recovery.Disk{State: recovery.NotChecked, Dir: cmp.Or(f.Disk.Dir, "the data"), Unchecked: why}
 }

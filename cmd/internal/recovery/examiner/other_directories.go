@@ -61,18 +61,18 @@ type EarlierData struct {
 
 // describeEarlier returns nil for an empty list. Only a person knows which directory is right, so the text
 // names all of them.
-func describeEarlier(all []EarlierData, dataDir string) *recovery.Cause {
+func describeEarlier(all []EarlierData, dataDir string) *host.Cause {
 	if len(all) == 0 {
 		return nil
 	}
-	c := &recovery.Cause{Kind: recovery.OfEarlierData}
+	c := &host.Cause{Kind: host.OfEarlierData, Holds: true}
 	var texts []string
 	for _, d := range all {
 		text := fmt.Sprintf("%s has this member's earlier data, at revision %d", d.Dir, d.Revision)
 		if d.State != probe.DataSound {
 			text = fmt.Sprintf("%s has earlier data, which is %s", d.Dir, d.State)
 		}
-		texts, c.Remedy = append(texts, text), append(c.Remedy, d.wayBack(dataDir).String())
+		texts, c.Remedy = append(texts, text), append(c.Remedy, d.wayBack(dataDir))
 	}
 	c.Text = strings.Join(texts, "; ")
 	return c
@@ -153,12 +153,12 @@ var usualDirectories = []string{"/var/lib/etcd", "/var/lib/etcd/default", "/var/
 // lost its unit, or has a wrong path, from one that has lost its data. The settings must lead to no key, or
 // to a doubted cluster; e is nil if the machine has none.
 func Misplaced(ctx context.Context, m *host.Machine, e *host.Workload, known recovery.Master,
-) *recovery.Cause {
-	find := func(cause recovery.Cause, dirs ...string) *recovery.Cause {
+) *host.Cause {
+	find := func(cause host.Cause, dirs ...string) *host.Cause {
 		for _, dir := range dirs {
 			d := Directory(ctx, Request{Dir: m.Path(dir)}).Disk
 			if d.State == probe.DataSound && d.Revision > 1 && isOf(d, e) && isCurrent(d, known) {
-				cause.Kind = recovery.OfSettings
+				cause.Kind, cause.Holds = host.OfSettings, true
 				cause.Text = fmt.Sprintf("%s has sound data at revision %d, but %s", dir, d.Revision, cause.Text)
 				return &cause
 			}
@@ -166,9 +166,9 @@ func Misplaced(ctx context.Context, m *host.Machine, e *host.Workload, known rec
 		return nil
 	}
 	if e == nil {
-		cause := recovery.Cause{
+		cause := host.Cause{
 			Text:   "no unit or static pod runs etcd",
-			Remedy: []string{"put etcd's unit back, or its manifest into " + m.Manifests},
+			Remedy: []hint.Text{hint.F("put etcd's unit back, or its manifest into %s", m.Manifests)},
 		}
 		for _, p := range m.Problems {
 			cause.File, cause.Likely = p.Path, p.Err.Error()
@@ -180,20 +180,20 @@ func Misplaced(ctx context.Context, m *host.Machine, e *host.Workload, known rec
 	case err != nil:
 		return nil
 	case e.Value("wal-dir") != "" && known.Disk.State != recovery.InUse:
-		return find(recovery.Cause{
+		return find(host.Cause{
 			Text: "etcd's wal-dir has no log", File: e.Settings["wal-dir"].Source,
-			Remedy: []string{"remove that setting, or move member/wal there"},
+			Remedy: []hint.Text{hint.Plain("remove that setting, or move member/wal there")},
 		}, dir)
 	}
-	cause := recovery.Cause{
+	cause := host.Cause{
 		Text: "etcd's data-dir is the empty " + dir, File: e.Settings["data-dir"].Source,
-		Remedy: []string{"correct that setting and restart etcd, or move the data there"},
+		Remedy: []hint.Text{hint.Plain("correct that setting and restart etcd, or move the data there")},
 	}
 	if known.Disk.Revision > 1 {
 		cause.Text = "etcd's data-dir is " + dir + ", where a cluster has begun anew"
 	}
 	if e.Value("data-dir") == "" {
-		cause.File, cause.Remedy = e.File(), []string{"put etcd's settings back, and restart etcd"}
+		cause.File, cause.Remedy = e.File(), hint.List("put etcd's settings back, and restart etcd")
 	}
 	others := slices.DeleteFunc(slices.Clone(usualDirectories), func(d string) bool { return d == dir })
 	return find(cause, others...)
@@ -234,15 +234,15 @@ func isCurrent(d recovery.Disk, known recovery.Master) bool {
 
 // Unreachable returns nil unless an etcd listens only on loopback, while its data says that other members
 // reach it at another address. That is how etcd starts without its settings.
-func Unreachable(e *host.Workload, d recovery.Disk, voters []recovery.Member) *recovery.Cause {
+func Unreachable(e *host.Workload, d recovery.Disk, voters []recovery.Member) *host.Cause {
 	urls := slices.Concat(e.URLs("listen-peer-urls"), e.URLs("initial-advertise-peer-urls"))
 	own, isListed := entryOf(d, voters)
 	isOutside := func(url string) bool { return !address.IsLoopback(url) }
 	if len(voters) < 2 || !isListed || !isOutside(own.PeerURL) || slices.ContainsFunc(urls, isOutside) {
 		return nil
 	}
-	return &recovery.Cause{
-		Kind: recovery.OfSettings, File: e.File(), Remedy: []string{"put etcd's settings back, and restart etcd"},
-		Text: "etcd listens only on localhost, but the other members expect it at " + own.PeerURL,
+	return &host.Cause{
+		Kind: host.OfSettings, File: e.File(), Remedy: []hint.Text{hint.Plain("put etcd's settings back, and restart etcd")},
+		Text: "etcd listens only on localhost, but the other members expect it at " + own.PeerURL, Holds: true,
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/diagnosis"
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
@@ -23,20 +22,18 @@ import (
 var runtimes = []string{"containerd.service", "crio.service", "cri-docker.service"}
 
 // whyNotStarted returns the error of what should have started an etcd that is down; nil if there is none.
-func whyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *recovery.Cause {
+func whyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *host.Cause {
 	o := findObstacle(ctx, m, e)
-	if o == nil || o.LastError == "" {
+	if o == nil || o.Output == "" {
 		return nil
 	}
-	return &recovery.Cause{
-		Kind: recovery.OfSurroundings, Text: o.Text, Output: o.LastError, Remedy: []string{o.Next.String()},
-	}
+	return o
 }
 
 // findOwnObstacle returns what keeps an etcd of this machine from starting, if no member answers. It also
 // returns the latest start, if it has waited for that.
 func findOwnObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in health.Input,
-) (*health.Obstacle, *diagnosis.Start) {
+) (*host.Cause, *diagnosis.Start) {
 	if e == nil || len(in.View.Answering()) > 0 {
 		return nil, nil
 	}
@@ -56,16 +53,17 @@ func isAnswering(e *host.Workload, v *probe.View) bool {
 }
 
 // findObstacle returns what keeps an etcd that is down from starting; nil if nothing is known to.
-func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *host.Cause {
 	if e.Held {
 		return nil
 	}
 	gone := install.FindNewAddress(m, e)
 	switch {
 	case gone != nil:
-		return &health.Obstacle{
-			Text: "etcd listens on " + gone.Old + ", which this machine no longer has",
-			Next: hint.F("if the change is permanent: {steward member update %s %s}", e.Member(), gone.PeerURL),
+		return &host.Cause{
+			Kind: host.OfSettings, ID: host.AddressChanged, Holds: true,
+			Text:   "etcd listens on " + gone.Old + ", which this machine no longer has",
+			Remedy: []hint.Text{hint.F("if the change is permanent: {steward member update %s %s}", e.Member(), gone.PeerURL)},
 		}
 	case e.Kind != host.StaticPod:
 		return nil
@@ -73,27 +71,30 @@ func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *healt
 	runtime := StoppedRuntime(ctx, m) // it comes first: without it, the kubelet exits too
 	switch {
 	case runtime != "":
-		return stoppedService(ctx, m, "the container runtime", runtime)
+		return stoppedService(ctx, m, host.RuntimeDown, "the container runtime", runtime)
 	case m.KubeletRuns() && !hasExpired(ctx, m, isKubeletClient):
 		return nil
 	}
-	o := stoppedService(ctx, m, "the kubelet", diagnosis.KubeletUnit(m))
+	o := stoppedService(ctx, m, host.KubeletDown, "the kubelet", diagnosis.KubeletUnit(m))
 	if hasExpired(ctx, m, isKubeletClient) {
 		o.Text = "the kubelet does not start with its expired certificate"
-		o.Expired, o.Next = true, hint.F("{steward tls recover --kubernetes}")
+		o.ID, o.Remedy = host.KubeletExpired, hint.List("{steward tls recover --kubernetes}")
 	}
 	return o
 }
 
-func stoppedService(ctx context.Context, m *host.Machine, what, unit string) *health.Obstacle {
-	o := &health.Obstacle{Text: what + " is not running", Next: hint.F("{systemctl enable --now %s}", unit)}
+func stoppedService(ctx context.Context, m *host.Machine, id, what, unit string) *host.Cause {
+	o := &host.Cause{
+		Kind: host.OfSurroundings, ID: id, Text: what + " is not running", Holds: true,
+		Remedy: []hint.Text{hint.F("{systemctl enable --now %s}", unit)},
+	}
 	// A service that runs logs errors too. They are a cause only if it has failed.
 	st, err := control.New(m).Services.State(ctx, unit)
 	if err != nil || st.Active != "inactive" {
-		o.LastError = diagnosis.LastError(ctx, m, unit)
+		o.Output = diagnosis.LastError(ctx, m, unit)
 	}
-	if o.LastError != "" {
-		o.Next = hint.F("fix the cause of that error; %s", o.Next)
+	if o.Output != "" {
+		o.Remedy[0] = hint.F("fix the cause of that error; %s", o.Remedy[0])
 	}
 	return o
 }
@@ -150,20 +151,20 @@ func DiagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (
 	}
 	switch {
 	case obstacle != nil:
-		down.Cause, down.Example = obstacle.Text, obstacle.LastError
-		down.Next = []string{obstacle.Next.String()}
+		down.Cause, down.Example = obstacle.Text, obstacle.Output
+		down.Next = obstacle.Remedy
 	case HasFindings(log) && !log.Found[0].Over && log.Found[0].Severity == doctor.Fatal:
 		return log, err
 	case e.Held:
 		down.Cause = "steward keeps it from starting"
-		down.Next = []string{hint.F("finish or undo the plan that has stopped it: {steward plan list}").String()}
+		down.Next = []hint.Text{hint.F("finish or undo the plan that has stopped it: {steward plan list}")}
 	case e.Kind == host.Unit:
 		down.Cause = "its unit is stopped or keeps failing, and its log shows no known reason"
-		down.Next = []string{hint.F("if it is still a member: {systemctl start %s}; {systemctl status %[1]s}", e.Unit).String()}
+		down.Next = []hint.Text{hint.F("if it is still a member: {systemctl start %s}; {systemctl status %[1]s}", e.Unit)}
 	default:
 		down.Cause = "the kubelet has not started its pod, and its log shows no reason"
 		down.Example = diagnosis.LastError(ctx, m, "kubelet.service")
-		down.Next = []string{hint.F("{journalctl -u kubelet -n 50}").String()}
+		down.Next = []hint.Text{hint.F("{journalctl -u kubelet -n 50}")}
 	}
 	log.Found = append([]doctor.Found{down}, log.Found...)
 	return log, err

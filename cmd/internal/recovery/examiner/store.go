@@ -66,7 +66,7 @@ func Store(ctx context.Context, s *session.Session, which Stores) StoreFacts {
 		err = f.read(ctx, r)
 	}
 	if err != nil {
-		advice := s.Complete(session.AdviceFor(err)).String()
+		advice := s.Complete(session.AdviceFor(err))
 		unread := recovery.Store{Configured: true, Problem: err.Error(), Advice: advice}
 		return StoreFacts{Store: unread, Err: err}
 	}
@@ -83,12 +83,12 @@ func (f *StoreFacts) ExplainEmptiness(s *session.Session) {
 	newest := cmp.Or(append(known.Lost, known.Newest.ID)...)
 	if f.Err == nil && newest != "" && strings.HasPrefix(known.Store, f.location) {
 		f.Incomplete = fmt.Sprintf("stewardd remembers backup %s of %s there", newest, term.Time(newest.Time()))
-		f.Advice = hint.F("mount the store, or correct its address: {steward config show}").String()
+		f.Advice = hint.F("mount the store, or correct its address: {steward config show}")
 	}
 	missing := diagnosis.UnmountedAbove(s.Machine(), store.Directory(s.Config.Store))
 	if missing != nil {
 		f.Incomplete = missing.Text + ", although " + missing.File + " says so"
-		f.Advice = missing.Text + ", so mount it"
+		f.Advice = hint.F("%s, so mount it", missing.Text)
 	}
 }
 

@@ -67,7 +67,7 @@ type look struct {
 	facts   recovery.Master
 	// start is the latest of that etcd, and ended its error.
 	start diagnosis.Start
-	ended *recovery.Cause
+	ended *host.Cause
 	// doubt is that about an etcd that runs.
 	doubt examiner.Doubt
 	// isRolledBack reports that the change in the marks was a restore, and has been taken back.
@@ -309,7 +309,7 @@ func (l *look) findLayout(in health.Input) {
 		f.Foreign = foreign.Error()
 	}
 	if foreign != nil && errors.Is(foreign, in.Unrestorable) && l.own != nil && l.own.CheckWritable() == nil {
-		f.ForeignAdvice = fail.HintOf(foreign)
+		f.ForeignAdvice = fail.AdviceOf(foreign)
 	}
 	f.HasControlPlane = m.Owner == nil && diagnosis.HasControlPlane(m)
 }
@@ -324,7 +324,7 @@ func (l *look) findOtherEtcds() {
 		if errors.Is(err, host.ErrNoIdentity) && !e.Bare() {
 			l.facts.Findings = slices.Insert(l.facts.Findings, 0, health.Finding{
 				Severity: health.Critical, Kind: health.NoAnswer, Confidence: health.Certain,
-				Text: e.Name + " has no data", Next: hint.F("{steward recover --etcd %s}", e.Name).String(),
+				Text: e.Name + " has no data", Next: hint.F("{steward recover --etcd %s}", e.Name),
 			})
 		}
 	}

@@ -70,7 +70,7 @@ func (j *job) start(ctx context.Context) error {
 	}
 	failure := control.FailureSince(ctx, e, began)
 	if failure != nil { // no error of this step: the next look finds it, and decides what follows
-		j.Base.Note("%v", failure.Err)
+		j.Base.Note("%v", failure.Err())
 		return ctx.Err()
 	}
 	return err

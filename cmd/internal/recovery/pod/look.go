@@ -21,6 +21,7 @@ import (
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fact"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
@@ -201,10 +202,10 @@ func (m *member) askStore(ctx context.Context, s *sight) {
 	if err != nil {
 		s.Store.Configured = true
 		s.Store.Problem = err.Error()
-		s.Store.Advice = session.AdviceFor(err).String()
+		s.Store.Advice = session.AdviceFor(err)
 	}
 	if errors.Is(err, store.NoBucket) { // a new one would let a second cluster begin
-		s.Store.Advice = "correct the store's address, or mount it"
+		s.Store.Advice = hint.Plain("correct the store's address, or mount it")
 	}
 	var stored []string
 	for _, listed := range s.Store.Members {

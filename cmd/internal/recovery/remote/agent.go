@@ -99,13 +99,13 @@ func resultOf(err error) result {
 	if err == nil {
 		return result{}
 	}
-	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: session.HintFor(err)}
+	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: session.AdviceFor(err)}
 	r.NeedsLogin = errors.Is(err, datadir.ErrLogin)
 	r.Choice, _ = errors.AsType[*session.ChoiceError](err)
 	near, isNear := errors.AsType[*object.NearFilesError](err)
 	if isNear {
 		r.Near = near.Files
-		r.Hint = near.Otherwise.String()
+		r.Hint = near.Otherwise
 	}
 	return r
 }

@@ -8,7 +8,8 @@ package remote
 
 import (
 	"bufio"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -75,7 +76,7 @@ type result struct {
 	// Code is that with which the command would exit. Error and Hint are what it would print.
 	Code  fail.Code `json:"code,omitempty"`
 	Error string    `json:"error,omitempty"`
-	Hint  string    `json:"hint,omitempty"`
+	Hint  hint.Text `json:"hint,omitzero"`
 	// NeedsLogin reports that the error is [datadir.ErrLogin].
 	NeedsLogin bool `json:"needs_login,omitempty"`
 	// Near are the imported files near a refused restore point. The caller names them in its own command.
@@ -83,6 +84,9 @@ type result struct {
 	// Choice has the answers to a refused restore point, likewise.
 	Choice *session.ChoiceError `json:"choice,omitempty"`
 }
+
+// encoding keeps the commands in advice, which the public JSON has only as text.
+var encoding = json.JoinOptions(jsonv1.DefaultOptionsV1(), hint.WithParts)
 
 // A sender writes messages of one direction, from any goroutine.
 type sender[T request | reply] struct {
@@ -93,7 +97,12 @@ type sender[T request | reply] struct {
 func (s *sender[T]) send(message T) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return json.NewEncoder(s.to).Encode(message)
+	line, err := json.Marshal(message, encoding)
+	if err != nil {
+		return err
+	}
+	_, err = s.to.Write(append(line, '\n'))
+	return err
 }
 
 func newScanner(r io.Reader) *bufio.Scanner {
@@ -105,7 +114,7 @@ func newScanner(r io.Reader) *bufio.Scanner {
 // receive returns io.EOF at the end of the stream.
 func receive[T request | reply](lines *bufio.Scanner) (message T, err error) {
 	if lines.Scan() {
-		err = json.Unmarshal(lines.Bytes(), &message)
+		err = json.Unmarshal(lines.Bytes(), &message, encoding)
 		return message, err
 	}
 	if lines.Err() != nil {
@@ -147,10 +156,10 @@ func errorOf(host string, r *result) error {
 		err = fail.Mark(err, r.Choice)
 	}
 	if len(r.Near) > 0 {
-		err = &object.NearFilesError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
+		err = &object.NearFilesError{Err: err, Files: r.Near, Otherwise: r.Hint.Elsewhere()}
 	}
-	if r.Hint == "" {
+	if r.Hint.IsZero() {
 		return fail.New(code, err, "")
 	}
-	return fail.New(code, err, "on "+host+": "+r.Hint)
+	return fail.New(code, err, hint.F("on %s: %s", host, r.Hint.Elsewhere()))
 }

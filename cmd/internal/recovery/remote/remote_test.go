@@ -16,7 +16,9 @@ import (
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/internal/recovery/local"
 	"etcd-steward/cmd/internal/session"
+	"etcd-steward/integration/forge"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -96,8 +98,8 @@ func TestConversation(t *testing.T) {
 	code := ""
 	out, err := h.Do(t.Context(), local.Step{}, local.Secrets{Identities: []age.Identity{id}},
 		func(p restores.OpenPlan) { code = p.Code })
-	if fail.ExitCode(err) != fail.Unsafe || err.Error() != "on m2: agrees: true" || fail.HintOf(err) != "on m2: do that" {
-		t.Errorf("the error is %v, with the hint %q", err, fail.HintOf(err))
+	if fail.ExitCode(err) != fail.Unsafe || err.Error() != "on m2: agrees: true" || fail.AdviceOf(err).String() != "on m2: do that" {
+		t.Errorf("the error is %v, with the hint %q", err, fail.AdviceOf(err).String())
 	}
 	if out.JoinCode != "NEW" || code != "CODE" || session.PublicKeyOf(machine.got.Identities[0]) != id.Recipient().String() {
 		t.Errorf("the outcome is %+v, and the plan's code %q", out, code)
@@ -150,5 +152,16 @@ func TestHostNames(t *testing.T) {
 		if CheckName(name) == nil {
 			t.Errorf("%q is accepted", name)
 		}
+	}
+}
+
+// TestAdviceStaysTyped: the caller can still add its flags to the commands that an agent has advised.
+func TestAdviceStaysTyped(t *testing.T) {
+	var wire bytes.Buffer
+	facts := recovery.Master{ForeignAdvice: hint.F("then: {steward plan run %s}", "a b")}
+	forge.Must(0, (&sender[reply]{to: &wire}).send(reply{Result: &result{Facts: facts}}))
+	got := forge.Must(receive[reply](newScanner(&wire))).Result.Facts.ForeignAdvice
+	if !got.Has("plan run") || !got.Equal(facts.ForeignAdvice) {
+		t.Errorf("got %#v", got)
 	}
 }

@@ -147,9 +147,9 @@ func TestAdvice(t *testing.T) {
 		s.install("sudo", "echo "+c.sudo+" >&2; exit 1")
 		_, err := Dial(t.Context(), c.name, Options{Person: new(listener)})
 		isSilent := errors.Is(err, ErrUnreachable)
-		isAdvised := fail.ExitCode(err) == fail.Usage && strings.Contains(fail.HintOf(err), c.want)
+		isAdvised := fail.ExitCode(err) == fail.Usage && strings.Contains(fail.AdviceOf(err).String(), c.want)
 		if isSilent != (c.want == "") || (!isSilent && !isAdvised) {
-			t.Errorf("%s: got %v with the hint %q, want %q", c.name, err, fail.HintOf(err), c.want)
+			t.Errorf("%s: got %v with the hint %q, want %q", c.name, err, fail.AdviceOf(err).String(), c.want)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (src *Source) chooseSide(ctx context.Context, c *listedCopy) error {
 	store, err := src.ask(ctx, c.cause(), []answer{
 		side("before the break, in copy "+c.name, c.name, before, earlier),
 		side("after the break, in the first store", copies.First, after, src.Point),
-	}, hint.F("if the new history is intended, accept it with `%s`", hint.Parse(timeline.AcceptCommand)))
+	}, hint.F("if the new history is intended, accept it with `%s`", timeline.AcceptCommand))
 	switch {
 	case err != nil:
 		return err

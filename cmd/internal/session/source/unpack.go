@@ -89,7 +89,7 @@ func findObject(ctx context.Context, s *session.Session, url string) (in foreign
 	case store.NotFound:
 		err = fail.Hint(err, advice)
 	case store.Invalid:
-		if e, ok := errors.AsType[*store.Error](err); ok && e.Hint == "" { // else it may name the region
+		if e, ok := errors.AsType[*store.Error](err); ok && e.Hint.IsZero() { // else it may name the region
 			err = fail.Hint(err, "check --s3-region; or download the object first, or pipe it into --from-file -")
 		}
 	}

@@ -38,8 +38,8 @@ func TestFlagsStandAnywhere(t *testing.T) {
 		"bakup": "did you mean `steward backup`?", "backup list --unknown value": "steward backup list --help",
 	} {
 		_, err := Tree(Options{}).Parse(strings.Fields(in)...)
-		if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) != want {
-			t.Errorf("%s: got %v, hint %q", in, err, fail.HintOf(err))
+		if fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).String() != want {
+			t.Errorf("%s: got %v, hint %q", in, err, fail.AdviceOf(err).String())
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestDoctorNamesCommands(t *testing.T) {
 	n := 0
 	for _, s := range doctor.Signatures {
 		for _, next := range s.Next {
-			for _, m := range named.FindAllStringSubmatch(next, -1) {
+			for _, m := range named.FindAllStringSubmatch(next.String(), -1) {
 				n++
 				c := root.Find(m[1])
 				if c == nil || len(c.Commands) > 0 && c.Find(m[2]) == nil {
@@ -39,9 +39,9 @@ func TestDoctorNextIsTyped(t *testing.T) {
 	if err != nil || len(unknown.Found) != 1 {
 		t.Fatalf("got %+v, %v", unknown, err)
 	}
-	next := map[string]string{doctor.UnknownID: unknown.Found[0].Next[0]}
+	next := map[string]string{doctor.UnknownID: unknown.Found[0].Next[0].String()}
 	for _, s := range doctor.Signatures {
-		next[s.ID] = s.Next[0]
+		next[s.ID] = s.Next[0].String()
 	}
 	placeholder := regexp.MustCompile(`\b[A-Z][A-Z_]+\b`)
 	seen := map[string]bool{}

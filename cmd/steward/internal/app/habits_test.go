@@ -43,9 +43,9 @@ func TestHabits(t *testing.T) {
 		"member add m http://h:1 --learner --voter": "--help",
 	} {
 		_, err := Tree(Options{}).Parse(strings.Fields(typed)...)
-		if fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.HintOf(err), want) ||
+		if fail.ExitCode(err) != fail.Usage || !strings.Contains(fail.AdviceOf(err).String(), want) ||
 			strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: got %v, hint %q, want %q", typed, err, fail.HintOf(err), want)
+			t.Errorf("%s: got %v, hint %q, want %q", typed, err, fail.AdviceOf(err).String(), want)
 		}
 	}
 }

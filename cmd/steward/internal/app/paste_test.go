@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -108,7 +109,11 @@ func TestExportsOfTheModule(t *testing.T) {
 				strings.Contains(line, "plan value") {
 				continue
 			}
-			export := call.Complete(hint.Parse(line)).Commands()[0]
+			words := slices.Clone(c.Words)
+			if len(words) > 3 && words[3] == "value-of-16-byte" {
+				words = slices.Delete(words, 3, 4)
+			}
+			export := call.Complete(hint.F("{%s}", words)).Commands()[0]
 			err := checkLine(export.Words[1:])
 			if err != nil || !strings.Contains(export.String(), flagsOfRun) {
 				t.Errorf("%s: %s: %v", at, export, err)

@@ -50,7 +50,7 @@ func listJudged(ctx context.Context, s *command.Call, r *repo.Repo, last int) (
 	}
 	f, err := k.Read(ctx, r, c, l)
 	if err != nil { // the list is still worth showing
-		f.Backup = health.Backup{Configured: true, Err: err, Hint: session.HintFor(err)}
+		f.Backup = health.Backup{Configured: true, Err: err, Hint: session.AdviceFor(err)}
 	} else if s.Config.Path() != "" {
 		k.AddDaemon(&f.Backup, status.Ask(ctx, s.Config.Listen))
 	}

@@ -65,7 +65,7 @@ func (o *rekeyOptions) run(ctx context.Context, s *command.Call) (err error) {
 		return err
 	}
 	if n := len(out.Problems); n > 0 {
-		return session.Wanting(hint.Parse(out.Hint).Or(hint.F("for details: {steward backup verify --all}")),
+		return session.Wanting(out.Hint.Or(hint.F("for details: {steward backup verify --all}")),
 			"%s not rekeyed: keep the old repository", term.Counted(n, "object was", "objects were"))
 	}
 	s.Note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: session.Hostname(), Key: out.Signer})

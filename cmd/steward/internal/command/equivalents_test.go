@@ -23,8 +23,8 @@ func checkLine(words []string) error {
 func TestEquivalents(t *testing.T) {
 	command.EachEquivalent(func(phrase []string, advice hint.Text) {
 		err := checkLine(phrase)
-		if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) != advice.String() {
-			t.Errorf("%s: got %v with the hint %q, want %q", phrase, err, fail.HintOf(err), advice)
+		if fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).String() != advice.String() {
+			t.Errorf("%s: got %v with the hint %q, want %q", phrase, err, fail.AdviceOf(err).String(), advice)
 		}
 		for _, c := range advice.Commands() {
 			if c.Words[0] != "steward" {

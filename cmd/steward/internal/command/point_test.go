@@ -59,7 +59,7 @@ func TestParseWhen(t *testing.T) {
 		"in 5 minutes", "1 30 minutes ago", "2026-13-04 10:00", "25:00", "--5m",
 		"today 23:00", "tomorrow 11:00", "Feb 29 10:00:00", "30501 weeks ago", "-", " ago",
 	} {
-		if got, err := ParseWhen(in, now); fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
+		if got, err := ParseWhen(in, now); fail.ExitCode(err) != fail.Usage || fail.AdviceOf(err).IsZero() {
 			t.Errorf("%q: got %v (%v), want wrong usage", in, got, err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestDaylightSaving(t *testing.T) {
 		at, err := ParseWhen(c.text, now.In(zone))
 		got := at.UTC().Format(time.RFC3339)
 		if fail.ExitCode(err) == fail.Usage {
-			got = err.Error() + "; " + fail.HintOf(err)
+			got = err.Error() + "; " + fail.AdviceOf(err).String()
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%q at %s: got %s, want %s", c.text, c.now, got, c.want)

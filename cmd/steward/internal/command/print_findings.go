@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/health"
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -38,7 +37,7 @@ func PrintFindings(p *term.Page, all []health.Finding) {
 				printSymptom(p, other)
 			}
 		}
-		PrintNextSteps(p, hint.Behind(f.Remedy, f.Next))
+		PrintNextSteps(p, f.Next)
 	}
 }
 
@@ -70,7 +69,7 @@ func printSymptom(p *term.Page, f health.Finding) {
 // PrintFindingDetails prints the evidence and the next steps.
 func PrintFindingDetails(p *term.Page, f health.Finding) {
 	printEvidence(p, f)
-	PrintNextSteps(p, hint.Behind(f.Remedy, f.Next))
+	PrintNextSteps(p, f.Next)
 }
 
 func printEvidence(p *term.Page, f health.Finding) {
@@ -92,8 +91,7 @@ const (
 )
 
 // PrintNextSteps prints the steps after a finding. A command that needs several lines can be pasted.
-func PrintNextSteps[A fail.Advice](p *term.Page, advice A) {
-	next := hint.F("%s", advice).Parsed()
+func PrintNextSteps(p *term.Page, next hint.Text) {
 	columns := stepColumns
 	switch {
 	case p.Wide && p.Width > 2*stepMargins:

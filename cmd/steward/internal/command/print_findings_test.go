@@ -17,7 +17,7 @@ func TestNextFitsPage(t *testing.T) {
 		"NAME=https://ADDRESS:2380 --initial-advertise-peer-urls https://ADDRESS:2380 --force \"no member is left\" --allow-unsigned 'the signing key was lost with its master'"
 	for _, before := range []string{"", "once etcd is stopped on all of the masters of the cluster: "} {
 		var p term.Page
-		PrintNextSteps(&p, "on each master: steward doctor; "+before+command)
+		PrintNextSteps(&p, hint.Plain("on each master: steward doctor; "+before+command))
 		for line := range strings.Lines(p.String()) {
 			if len(line) > 81 {
 				t.Errorf("%d columns: %s", len(line)-1, line)
@@ -39,7 +39,7 @@ func TestNextKeepsQuotedWords(t *testing.T) {
 	const store = "/mnt/the team's disk; second shelf/backups of the production cluster"
 	var p term.Page
 	next := hint.F("check the members' disks; read etcd's log; {steward backup list --store %s}", store)
-	PrintNextSteps(&p, next.String())
+	PrintNextSteps(&p, next)
 	for _, want := range []string{" check the members' disks\n", " read etcd's log\n", term.ShellWord(store)} {
 		if !strings.Contains(p.String(), want) {
 			t.Errorf("%q is missing:\n%s", want, &p)
@@ -50,7 +50,7 @@ func TestNextKeepsQuotedWords(t *testing.T) {
 func TestNextKeepsShortCommand(t *testing.T) {
 	for n := range 20 {
 		var p term.Page
-		PrintNextSteps(&p, strings.Repeat("if so ", n)+"here: steward restore survivor")
+		PrintNextSteps(&p, hint.Plain(strings.Repeat("if so ", n)+"here: steward restore survivor"))
 		if !strings.Contains(p.String(), "steward restore survivor\n") {
 			t.Errorf("it cannot be pasted:\n%s", &p)
 		}
@@ -58,10 +58,10 @@ func TestNextKeepsShortCommand(t *testing.T) {
 }
 
 func TestSlowDisksShareBlock(t *testing.T) {
-	all := []health.Finding{{Kind: "quota", Next: "steward compact"}}
+	all := []health.Finding{{Kind: "quota", Next: hint.Plain("steward compact")}}
 	for _, kind := range []health.Kind{"slow-fsync", "slow-commit"} {
 		for _, member := range []string{"m1", "m2", "m3"} {
-			all = append(all, health.Finding{Kind: kind, Member: member, Text: "slow disk: 30 ms", Next: "use an SSD"})
+			all = append(all, health.Finding{Kind: kind, Member: member, Text: "slow disk: 30 ms", Next: hint.Plain("use an SSD")})
 		}
 	}
 	var p term.Page

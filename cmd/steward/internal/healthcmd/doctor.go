@@ -14,7 +14,6 @@ import (
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/term"
 )
@@ -91,7 +90,7 @@ func completeSteps(c *session.Session, found []doctor.Found) {
 	for i, f := range found {
 		found[i].Next = slices.Clone(f.Next) // the table of signatures has the original
 		for j, step := range f.Next {
-			found[i].Next[j] = c.Complete(hint.Parse(step)).String()
+			found[i].Next[j] = c.Complete(step)
 		}
 	}
 }

@@ -142,6 +142,13 @@ type backupReport struct {
 
 func newHealthReport(c *session.Session, cluster string, in health.Input, outlook recovery.Outlook,
 ) healthReport {
+	var recoverCommand hint.Text
+	if in.Place.Name != "" && outlook.Helps {
+		recoverCommand = c.Complete(hint.F("{steward recover}"))
+	}
+	if !c.Page().Wide { // which asks for the single commands
+		in.Recover = recoverCommand
+	}
 	examined := health.Examine(in)
 	findings := c.CompleteFindings(examined.Findings)
 	r := healthReport{
@@ -149,13 +156,7 @@ func newHealthReport(c *session.Session, cluster string, in health.Input, outloo
 		State: command.ClusterStateOf(in.View), Members: command.MemberRows(in.View),
 		Compared: comparisonOf(in.View), Findings: append([]health.Finding{}, findings...),
 		Standby: in.Standby, Checks: examined.Checks, NotChecked: examined.NotChecked(),
-	}
-	if in.Place.Name != "" && outlook.Helps {
-		r.repairs = outlook.Repairs
-		r.Recover = c.Complete(hint.F("{steward recover}"))
-	}
-	if !r.Recover.IsZero() && !c.JSON() && !c.Page().Wide {
-		r.keepFirstAdvice()
+		Recover: recoverCommand, repairs: outlook.Repairs,
 	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
 		r.ClusterID = fmt.Sprintf("%016x", id)
@@ -168,13 +169,6 @@ func newHealthReport(c *session.Session, cluster string, in health.Input, outloo
 		}
 	}
 	return r
-}
-
-// keepFirstAdvice gives a person one thing to type, where `steward recover` helps.
-func (r *healthReport) keepFirstAdvice() {
-	for i, f := range r.Findings {
-		r.Findings[i].Next = recovery.FirstAdvice(f, recovery.Helpful, r.Recover).String()
-	}
 }
 
 // printReport shows the members, the state of the backups and the findings, the worst first.

@@ -158,7 +158,7 @@ func (all examinations) answer(s *command.Call) error {
 		return nil
 	}
 	if f, ok := health.Unstored(findings); ok {
-		return session.Wanting(hint.F("%s; %s", f.Text, hint.Behind(f.Remedy, f.Next)), "%s", tally(findings))
+		return session.Wanting(hint.F("%s; %s", f.Text, f.Next), "%s", tally(findings))
 	}
 	worst := slices.IndexFunc(findings, func(f health.Finding) bool { return f.Severity == whole.Verdict })
 	return session.Wanting(findings[worst].Next, "%s", tally(findings))

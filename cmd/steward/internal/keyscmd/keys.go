@@ -153,7 +153,7 @@ func withPodAdvice(spec *command.Spec) *command.Spec {
 	run := spec.Run
 	spec.Run = func(ctx context.Context, s *command.Call) error {
 		err := run(ctx, s)
-		if fail.HintOf(err) != hint.PassIdentity || !host.InPod() || len(s.IdentityFiles()) > 0 {
+		if fail.AdviceOf(err).String() != hint.PassIdentity || !host.InPod() || len(s.IdentityFiles()) > 0 {
 			return err
 		}
 		member := firstMember(ctx, s)

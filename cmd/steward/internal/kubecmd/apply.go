@@ -379,7 +379,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Call, queries []kube
 		r.given.point.Revision = fmt.Sprint(r.Point.Revision)
 	}
 	noteAge(s, objects.Point)
-	o.Before = func(ref kube.Ref) string { return r.adviseBefore(ctx, stored, ref).String() }
+	o.Before = func(ref kube.Ref) hint.Text { return r.adviseBefore(ctx, stored, ref) }
 	selections := r.selections(queries, types)
 	for i, list := range types {
 		if queries[i].Types, err = resolveTypes(ctx, objects.Reader, objects.Discover, list); err != nil {
@@ -392,7 +392,8 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Call, queries []kube
 	}
 	r.given.selection.noteDefaultNamespace(s, r.given.api, queries...)
 	s.Note("comparing with %s", o.Client.Server())
-	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) && fail.HintOf(err) == "" {
+	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) &&
+		fail.AdviceOf(err).IsZero() {
 		if absent, ok := errors.AsType[*apply.NotFoundError](err); ok {
 			o.Query = absent.Query
 		}

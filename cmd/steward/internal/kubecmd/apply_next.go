@@ -43,9 +43,9 @@ func (r *applyRun) selectedObjects() []string {
 }
 
 // commandFor is apply.Options.Command.
-func (r *applyRun) commandFor(verb string, ref kube.Ref) string {
+func (r *applyRun) commandFor(verb string, ref kube.Ref) hint.Text {
 	if verb == "history" {
-		return r.call.Complete(r.historyOf(ref)).String()
+		return r.call.Complete(r.historyOf(ref))
 	}
 	o, words := r.given, objectWords(ref)
 	if ref.Namespace != "" {
@@ -53,18 +53,18 @@ func (r *applyRun) commandFor(verb string, ref kube.Ref) string {
 	}
 	server := r.call.Repeat(&o.api.Kubeconfig, &o.api.Context)
 	words = slices.Concat(words, r.pinnedPoint(), server, r.sourceFlags())
-	return r.call.Complete(hint.F("{steward kube apply %s}", words)).String()
+	return r.call.Complete(hint.F("{steward kube apply %s}", words))
 }
 
 // commandForRelease is apply.Options.ReleaseCommand.
-func (r *applyRun) commandForRelease(release kube.Release) string {
-	return r.call.Complete(r.withTarget(releaseCommand(release, r.pinnedPoint()))).String()
+func (r *applyRun) commandForRelease(release kube.Release) hint.Text {
+	return r.call.Complete(r.withTarget(releaseCommand(release, r.pinnedPoint())))
 }
 
 // putCommand is apply.Options.PutCommand.
-func (r *applyRun) putCommand(key string) string {
+func (r *applyRun) putCommand(key string) hint.Text {
 	return r.call.Complete(hint.F("{steward keys get %s --print-value-only %s %s} | {etcdctl put %[1]s}",
-		term.Clean(key), r.pinnedPoint(), r.keyFlags())).String()
+		term.Clean(key), r.pinnedPoint(), r.keyFlags()))
 }
 
 func (r *applyRun) historyOf(ref kube.Ref) hint.Text {

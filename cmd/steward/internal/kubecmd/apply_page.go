@@ -112,12 +112,12 @@ func applyItemRows(p *term.Page, it *apply.Item) {
 		}
 	}
 	for i, step := range it.Steps {
-		applyDetail(p, fmt.Sprintf("%d. ", i+1), step)
+		applyDetail(p, fmt.Sprintf("%d. ", i+1), step.String())
 	}
 	if it.Action == apply.LeftOut && !isDifferent(it) {
-		applyDetail(p, "if needed: ", it.Next)
+		applyDetail(p, "if needed: ", it.Next.String())
 	} else {
-		applyDetail(p, "next: ", it.Next)
+		applyDetail(p, "next: ", it.Next.String())
 	}
 }
 
@@ -176,7 +176,7 @@ func (r *applyRun) printConvergence(total int) error {
 		for _, f := range r.Findings {
 			applyRow(p, string(f.State), f.Object.String(),
 				append([]string{string(f.Component) + ": " + f.Message}, f.Evidence...)...)
-			applyDetail(p, "next: ", f.Next)
+			applyDetail(p, "next: ", f.Next.String())
 		}
 		unchecked, rest := len(r.WithOutcome(apply.NotChecked)), ""
 		if unchecked > 0 {

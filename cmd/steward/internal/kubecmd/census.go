@@ -74,6 +74,6 @@ func (o *censusOptions) run(ctx context.Context, s *command.Call) (err error) {
 			"no objects found in namespace %q at revision %d", q.Namespace, b.Point.Revision)
 	}
 	err = s.Answer(censusAnswer{b.Point.Resolved(), census}, census.Print)
-	noteObjectProblems(s, census.Problems, "")
+	noteObjectProblems(s, census.Problems, hint.Text{})
 	return err
 }

@@ -355,11 +355,11 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Call, d *keys.Ob
 
 // hintArguments rewords a hint that names the flags of a restore point, for which this command has arguments.
 func hintArguments(err error) error {
-	reworded := strings.NewReplacer("--to-revision ", "revision ", "--to-time ", "").Replace(fail.HintOf(err))
-	if reworded == fail.HintOf(err) {
+	reworded := fail.AdviceOf(err).Reword(strings.NewReplacer("--to-revision ", "revision ", "--to-time ", "").Replace)
+	if reworded.Equal(fail.AdviceOf(err)) {
 		return err
 	}
-	return fail.Hint(err, hint.Parse(reworded))
+	return fail.Hint(err, reworded)
 }
 
 // openCluster opens a restore point and the live cluster.

@@ -86,7 +86,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Call) (err error) {
 	if err != nil {
 		return err
 	}
-	noteObjectProblems(s, l.Problems, fail.HintOf(l.FirstUnread))
+	noteObjectProblems(s, l.Problems, fail.AdviceOf(l.FirstUnread))
 	switch {
 	case l.Unread > 0:
 		return session.Wanting(fail.AdviceOf(l.FirstUnread), "%s cannot be read",
@@ -115,13 +115,13 @@ func (o *getOptions) chooseOutput(c *command.Call) (err error) {
 }
 
 // noteObjectProblems prints warnings, and each hint once. The caller prints the final hint.
-func noteObjectProblems(c *command.Call, problems history.Problems, final string) {
-	shown := map[string]bool{"": true, final: true}
+func noteObjectProblems(c *command.Call, problems history.Problems, final hint.Text) {
+	shown := map[string]bool{"": true, final.String(): true}
 	for _, p := range problems {
-		if c.Warn("%s", p); !shown[p.Hint] {
-			c.Note("hint: %s", hint.Parse(p.Hint))
+		if c.Warn("%s", p); !shown[p.Hint.String()] {
+			c.Note("hint: %s", p.Hint)
 		}
-		shown[p.Hint] = true
+		shown[p.Hint.String()] = true
 	}
 }
 

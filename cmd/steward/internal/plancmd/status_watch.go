@@ -75,7 +75,7 @@ func statusFrame(a *plans.Plans, s *plan.Status, away error) live.Frame {
 	for _, f := range s.Failed() {
 		details := a.Page()
 		details.Line("          %s", f.Error)
-		command.PrintNextSteps(details, a.Complete(resumeAdvice(s, f.Party)).String())
+		command.PrintNextSteps(details, a.Complete(resumeAdvice(s, f.Party)))
 		frame.Items = append(frame.Items, live.Item{
 			Key: f.Name, Summary: term.Clean(fmt.Sprintf("FAILED  step %s on %s", f.Name, f.Host)),
 			Details: details.String(),

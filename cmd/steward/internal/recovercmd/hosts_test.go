@@ -11,7 +11,7 @@ import (
 func TestAdviceForOtherRelease(t *testing.T) {
 	for isOffered, lacking := range map[bool][]string{true: nil, false: {"m2"}} {
 		err := (&run{}).checkConnected(lacking, []string{"m1"}, nil)
-		advice := fail.HintOf(err)
+		advice := fail.AdviceOf(err).String()
 		if fail.ExitCode(err) != fail.Usage || strings.HasSuffix(advice, "each master: steward recover") != isOffered {
 			t.Errorf("without steward on %v: %v; hint: %s", lacking, err, advice)
 		}

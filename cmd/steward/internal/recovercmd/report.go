@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 )
 
@@ -127,11 +128,11 @@ func (rep *report) printChoice(p *term.Page, c recovery.Choice, withData bool) {
 }
 
 // printCauses says why members do not work. Masters that share a cause share its lines.
-func printCauses(p *term.Page, causes []recovery.Cause) {
+func printCauses(p *term.Page, causes []host.Cause) {
 	for len(causes) > 0 {
 		c := causes[0]
 		var hosts []string
-		causes = slices.DeleteFunc(slices.Clone(causes), func(other recovery.Cause) bool {
+		causes = slices.DeleteFunc(slices.Clone(causes), func(other host.Cause) bool {
 			isSame := other.Text == c.Text && other.Output == c.Output && other.File == c.File
 			if isSame {
 				hosts = append(hosts, other.Host)
@@ -319,7 +320,7 @@ func (rep *report) printChecks(p *term.Page, c recovery.Choice) {
 	var kinds []string
 	for _, m := range rep.Masters {
 		for _, f := range m.Findings {
-			isShown := f.Kind == "slow-fsync" && len(c.Causes) > 0 && c.Causes[0].ID == recovery.SlowDisk
+			isShown := f.Kind == "slow-fsync" && len(c.Causes) > 0 && c.Causes[0].ID == host.SlowDisk
 			if f.Severity == health.Warning && !isShown && !slices.Contains(kinds, string(f.Kind)) {
 				kinds = append(kinds, string(f.Kind))
 			}
@@ -350,7 +351,7 @@ func (r *run) checkPrograms(ctx context.Context) error {
 			out, err := m.Do(ctx, step, m.lent, ignorePlan)
 			found[i] = out.Programs
 			if err != nil {
-				cause := &recovery.Cause{Text: err.Error()}
+				cause := &host.Cause{Text: err.Error()}
 				found[i] = []diagnosis.ProgramResult{
 					{Name: "the control plane", State: diagnosis.ProgramUnseen, Cause: cause},
 				}
@@ -367,7 +368,7 @@ func (r *run) checkPrograms(ctx context.Context) error {
 }
 
 // failing returns the programs that do not work, and why.
-func (rep *report) failing() (names []string, causes []recovery.Cause) {
+func (rep *report) failing() (names []string, causes []host.Cause) {
 	for _, p := range rep.ControlPlane {
 		if p.State != diagnosis.ProgramFails || p.Cause == nil {
 			continue

@@ -3,19 +3,20 @@ package recovercmd
 import (
 	"testing"
 
-	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 )
 
 func TestPrintCauses(t *testing.T) {
-	flag := recovery.Cause{Text: "etcd refuses a flag", Output: "-x\x1b[2J", Remedy: []string{"remove it", "start it"}}
-	var causes []recovery.Cause
+	flag := host.Cause{Text: "etcd refuses a flag", Output: "-x\x1b[2J", Remedy: []hint.Text{hint.Plain("remove it"), hint.Plain("start it")}}
+	var causes []host.Cause
 	for _, host := range []string{"m1", "m2"} {
 		flag.Host = host
 		causes = append(causes, flag)
 	}
 	var p term.Page
-	printCauses(&p, append(causes, recovery.Cause{Host: "m3", Text: "the disk is full"}))
+	printCauses(&p, append(causes, host.Cause{Host: "m3", Text: "the disk is full"}))
 	want := "Cause:    on m1, m2, etcd refuses a flag\n" +
 		"Output:   " + term.Clean(flag.Output) + "\n" +
 		"Remedy:   remove it\n" +

@@ -207,7 +207,7 @@ func showMachine(m *host.Machine) shownMachine {
 	} else if o := m.Owner; o != nil {
 		out.Owner = &shownOwner{Name: o.Name, Evidence: o.Evidence, Commands: map[string]string{}}
 		for _, op := range host.Operations {
-			out.Owner.Commands[string(op)] = o.Native(op)
+			out.Owner.Commands[string(op)] = o.Native(op).String()
 		}
 	}
 	for _, p := range control.Slots(m) {

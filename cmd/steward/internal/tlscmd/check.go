@@ -17,7 +17,6 @@ import (
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/check"
@@ -124,7 +123,7 @@ type rolesReport struct {
 func (r rolesReport) completeAdvice(c *command.Call) {
 	for _, role := range r.Roles {
 		for i, p := range role.Problems {
-			role.Problems[i].Next = c.Complete(hint.Parse(p.Next)).String()
+			role.Problems[i].Next = c.Complete(p.Next)
 		}
 	}
 }
@@ -186,7 +185,7 @@ func (r rolesReport) printRoles(p *term.Page) {
 			p.Line("%-8s  %s", label, line)
 			label = ""
 		}
-		if problem.Next != "" {
+		if !problem.Next.IsZero() {
 			command.PrintNextSteps(p, problem.Next)
 		}
 	}

@@ -34,7 +34,7 @@ type rolloutKind struct {
 	confirmed, ignored []string
 }
 
-func (*rolloutKind) Owns(name string) bool { return rollout.Command(name) != "" }
+func (*rolloutKind) Owns(name string) bool { return !rollout.Command(name).IsZero() }
 
 // Flags answer for the clients that a plan does not manage.
 func (k *rolloutKind) Flags() ([]*command.Flag, string) {
@@ -181,5 +181,5 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plans.Plans, r *plan.Run
 
 // joinHint returns the command with which a machine joins a plan.
 func joinHint(p *plan.Plan) hint.Text {
-	return hint.F("{%s %s}", hint.Parse(rollout.Command(p.Kind)), p.ID)
+	return hint.F("{%s %s}", rollout.Command(p.Kind), p.ID)
 }
