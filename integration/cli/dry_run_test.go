@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,4 +56,36 @@ func TestMachinesDryRun(t *testing.T) {
 	m.Install(t, expired.Key, m.Files.Client.Key)
 	m.Must(t, "chmod", "600", m.Files.Client.Key)
 	try(DryRunsWithoutEtcd, "")
+}
+
+// TestDryRunRefusesLikeFirstStep adds a member on a machine that has one obstacle after another.
+func TestDryRunRefusesLikeFirstStep(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := newFleet(t, 2, 1, machines.EtcdOptions{})
+	first, mem := f.c.Members[0], f.prepare("m2")
+	add := []string{"member", "add", mem.MemberName, mem.PeerURL, "--endpoints", first.Endpoint}
+	try := func(code int, m *machines.Machine, want string, flags ...string) machines.Result {
+		t.Helper()
+		r := f.run(code, m, slices.Concat(add, flags)...)
+		if !strings.Contains(r.Stderr, want) {
+			t.Errorf("%s does not say %q", flags, want)
+		}
+		return r
+	}
+	mem.Must(t, "mkdir", "-p", mem.DataDir+"/member")
+	mem.WriteFile(t, mem.DataDir+"/member/precious", "", 0o600, "")
+	try(4, mem.Machine, "is not empty", "--dry-run")
+	try(0, mem.Machine, "", "--dry-run", "--set-aside")
+	try(0, first.Machine, "not checked: the machine of "+mem.MemberName, "--dry-run")
+	id := memberPlan.FindString(try(4, mem.Machine, "is not empty", "--yes").Stderr)
+
+	// That plan stays open, and is in the way of any other.
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		r := f.run(4, first.Machine, "member", "upgrade", "plan", "--to", "3.7.9", "--force", "it is alone", flag)
+		if !strings.Contains(r.Stderr, id) {
+			t.Errorf("%s does not name plan %s", flag, id)
+		}
+	}
+	try(4, mem.Machine, "is not empty", "--dry-run") // it would be resumed
 }

@@ -25,6 +25,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
+	"etcd-steward/membership/pki/certfile"
 )
 
 // Thresholds for a new machine (etcd-procedures, D).
@@ -49,13 +50,17 @@ func (l *local) checkMachine(ctx context.Context) error {
 	}
 	var found problems
 	w, err := l.wanted(l.basis, "", l.etcd)
-	complete := found.passes(err)
+	awaitsCertificates := l.isDryRun && l.getsCertificates()
+	complete := !awaitsCertificates && found.passes(err)
 	e, clientURL := w.etcd, w.settings["advertise-client-urls"] // as it will be
 	l.checkVacant(ctx, &found, e, peerURL, clientURL)
 	if e == nil {
 		return found.err()
 	}
 	found.add(l.checkProgram(ctx, w), l.checkKubelet(ctx, e), l.checkDisk(ctx, e))
+	if awaitsCertificates {
+		l.Say("not checked: the connections to the other members, which need the new certificates")
+	}
 	if uid, gid, err := control.RunsAs(l.Machine, e); found.passes(err) {
 		found.add(control.CheckWAL(l.Machine, e, uid, gid), l.checkReadable(e, uid, gid))
 	}
@@ -66,13 +71,23 @@ func (l *local) checkMachine(ctx context.Context) error {
 	return found.err()
 }
 
+// getsCertificates reports whether the steps before the check would issue any.
+func (l *local) getsCertificates() bool {
+	_, signs := l.Plan.Step(membership.ActionRequestCertificates)
+	_, layout, err := l.futureFiles()
+	isMissing := func(p certfile.Pair) bool { return !l.Machine.Tree().Exists(p.Cert) }
+	return signs && err == nil && slices.ContainsFunc(layout.Pairs, isMissing)
+}
+
 // checkVacant wants no process and no data in the way of an etcd, which is nil if it cannot be set up.
 func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Workload, urls ...string) {
 	stray := l.isStray(l.etcd, l.basis)
 	runs := l.checkIdle(ctx, l.etcd)
+	_, stopsFirst := l.Plan.Step(membership.ActionStopReplaced)
+	willStop := l.isDryRun && stopsFirst && isMember(l.etcd, l.basis.Removed())
 	if stray {
 		found.add(l.mayStopStray(ctx))
-	} else {
+	} else if !willStop {
 		found.add(runs)
 	}
 	if e != nil && (!stray || e.Value("data-dir") != l.etcd.Value("data-dir")) {
@@ -82,7 +97,7 @@ func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Worklo
 		found.add(l.site.CheckData(ctx))
 	}
 	for _, u := range urls {
-		if u != "" && (runs == nil || !hasPortOf(l.etcd, u)) {
+		if u != "" && (runs == nil && !willStop || !hasPortOf(l.etcd, u)) {
 			found.add(checkPort(ctx, u))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 )
@@ -41,6 +42,19 @@ func (op *Operation) Here() string {
 		}
 	}
 	return ""
+}
+
+// CheckMachine makes the first check of a new member's machine, if that is this one. It changes nothing.
+func (op *Operation) CheckMachine(ctx context.Context) error {
+	if !op.Joins {
+		return nil
+	}
+	t := &plan.Task{Plan: op.Plan}
+	t.SayTo(func(line string) { op.Say("%s", line) })
+	return op.Site.doHere(host.Add, func(l *local, ctx context.Context) error {
+		l.isDryRun = true
+		return l.checkMachine(ctx)
+	})(ctx, t)
 }
 
 // Invitations returns the commands that other machines must execute, each with the name of its machine.

@@ -100,6 +100,8 @@ type local struct {
 	*job
 	*Host
 	etcd *host.Workload // nil: none is set up
+	// isDryRun says that the earlier steps have not run. A check then ignores what they would mend.
+	isDryRun bool
 }
 
 func (s *Site) begin(t *plan.Task) (*job, error) {

@@ -80,41 +80,39 @@ const (
 	AskPackaged Action = "ask-packaged" // whether the keys in a package's etcd may be set aside
 )
 
-// These actions lose nothing.
+// These actions lose nothing, so each may be tried once without proof that it helps.
 const (
-	ApplyCard  Action = "apply-card"
-	RestoreKit Action = "restore-kit"
-	Renew      Action = "renew-certificates"
-	Start      Action = "start"
-	GiveData   Action = "change-owner"
-	Readdress  Action = "update-address"
-	MoveLeader Action = "move-leader"
-	FreeSpace  Action = "free-space"
-	Disarm     Action = "disarm"
-	Finish     Action = "finish"
-	Accept     Action = "accept" // a running cluster that is doubted
+	ApplyCard  Action = "apply-card"         // write steward's settings on a machine that has none
+	RestoreKit Action = "restore-kit"        // put back a master's settings and certificates
+	Renew      Action = "renew-certificates" // replace those that have expired
+	Start      Action = "start"              // start a stopped etcd on sound data of its cluster
+	GiveData   Action = "change-owner"       // let etcd's user have a data directory that it cannot open
+	Readdress  Action = "update-address"     // follow a machine whose address has changed
+	MoveLeader Action = "move-leader"        // take the lead from a member that is to rejoin
+	FreeSpace  Action = "free-space"         // compact and defragment a database that has reached its quota
+	Disarm     Action = "disarm"             // end an alarm whose cause is gone
+	Finish     Action = "finish"             // see to the kubelet, stewardd and Kubernetes once etcd works
+	Accept     Action = "accept"             // stop doubting a cluster that began empty, as a person has said
 )
 
-// These actions change the members, or which history the store continues.
+// These actions change the members, or which history the store continues. The cluster keeps its data.
 const (
-	Rejoin Action = "rejoin"
-	Remove Action = "remove"
-	Adopt  Action = "adopt"
-	// StartAdded starts a voter that a person has added, on an empty directory.
-	StartAdded Action = "start-added"
-	// Resume is this machine's part of any other change of members that is under way.
-	Resume Action = "continue-change"
+	Rejoin     Action = "rejoin"          // set a member's data aside, and add it again under a new ID
+	Remove     Action = "remove"          // remove a member that is gone, or that keeps another from rejoining
+	Adopt      Action = "adopt"           // make a running cluster the store's current history
+	StartAdded Action = "start-added"     // start a voter that a person has added, on an empty directory
+	Resume     Action = "continue-change" // take this machine's part in another unfinished change of members
 )
 
 // These actions replace the whole cluster's data.
 const (
-	Stop     Action = "stop" // so that disks can be read for Survive
-	Survive  Action = "restore-survivor"
-	Restore  Action = "restore"
-	Rewind   Action = "restore-point"
-	Continue Action = "continue-restore"
-	Found    Action = "found" // an empty cluster, which only [AtStart] does
-	Clone    Action = "clone" // a copy of another store's cluster, likewise
+	Stop     Action = "stop"             // stop members without a quorum, so that Survive can read their disks
+	Survive  Action = "restore-survivor" // restore from the disk that goes furthest
+	Restore  Action = "restore"          // restore the store's newest point, since no disk goes further
+	Rewind   Action = "restore-point"    // restore the point or the file that a person has named
+	Continue Action = "continue-restore" // take part in a restore plan that is unfinished
+	Found    Action = "found"            // begin an empty cluster, which only [AtStart] does
+	Clone    Action = "clone"            // begin a copy of another store's cluster, likewise
 )
 
 // Weight orders actions by what they can cost. Agreeing to one is agreeing to all that are no heavier. It is

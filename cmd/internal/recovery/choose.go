@@ -38,7 +38,7 @@ var (
 //   - The cluster is whole only if every member that is expected shares its data.
 func Choose(masters []Master, w Wishes) Choice {
 	s := newScene(masters, w)
-	if c, applies := s.byHand(); applies {
+	if c, applies := s.adviseOnK0s(); applies { // steward takes no step there, so none is checked
 		return c
 	}
 	done := s.alreadyRestored()
@@ -46,7 +46,10 @@ func Choose(masters []Master, w Wishes) Choice {
 		s.Point, s.Move = "", Move{}
 	}
 	s.readMove()
-	c := s.remembering(s.withV2Keys(s.clearing(s.permitted(s.informed(s.next())))))
+	c := s.propose()
+	for _, check := range checks {
+		c = check(s, c)
+	}
 	c.IsSuccession = s.Move != Move{}
 	if done != nil {
 		c.Restored = done.describe(w.PointFlags)
@@ -54,20 +57,45 @@ func Choose(masters []Master, w Wishes) Choice {
 	return c
 }
 
-func (s *scene) next() Choice {
-	rules := []func() (Choice, bool){
-		s.equip, s.continuePlan, s.renew, s.proposeMap, s.enrollPlanner, s.succeed, s.rewind, s.fetchKit,
-	}
+// rules are tried in this order, and the first that applies proposes the step. The last always applies.
+var rules = []func(*scene) (c Choice, applies bool){
+	(*scene).applyCard,              // an empty machine does not know its store
+	(*scene).continuePlan,           // a plan is unfinished
+	(*scene).renewCertificates,      // certificates have expired
+	(*scene).askForMap,              // only the store is left, and the machines are new
+	(*scene).enrollRestoringMachine, // a new machine has restored, and the others do not trust it yet
+	(*scene).replaceDeadMaster,      // a new machine comes to a cluster that goes on
+	(*scene).restoreNamedPoint,      // the person has asked for a restore
+	(*scene).restoreNodeKit,         // a master lacks its settings and certificates
+	(*scene).diagnose,
+}
+
+// checks are passed by every proposal, in this order. Each returns it, adds to it, or puts a refusal or a
+// question in its place.
+var checks = []func(*scene, Choice) Choice{
+	(*scene).refuseIfUnread,
+	(*scene).refuseIfNotPermitted,
+	(*scene).clearPackagedEtcd,
+	(*scene).addV2KeysToLoss,
+	(*scene).addFormerVoters,
+}
+
+func (s *scene) propose() (c Choice) {
 	for _, rule := range rules {
-		c, applies := rule()
-		if applies {
-			return c
+		var applies bool
+		if c, applies = rule(s); applies {
+			break
 		}
 	}
+	return c
+}
+
+// diagnose finds the step from the state of the members and their data.
+func (s *scene) diagnose() (Choice, bool) {
 	if s.hasQuorum() {
-		return s.evidenced(s.withQuorum())
+		return s.refuseIfHindered(s.repairWithQuorum()), true
 	}
-	return s.evidenced(s.withoutQuorum())
+	return s.refuseIfHindered(s.regainQuorum()), true
 }
 
 // A scene is what all masters of a run know together.
@@ -84,10 +112,10 @@ func newScene(masters []Master, w Wishes) *scene {
 	masters = separated(masters)
 	s := &scene{Wishes: w, masters: masters}
 	// A master that has seen members differ knows more than one that has not compared them.
-	informed := slices.Clone(masters)
-	slices.SortStableFunc(informed, func(a, b Master) int { return membersSeen(b) - membersSeen(a) })
+	byKnowledge := slices.Clone(masters)
+	slices.SortStableFunc(byKnowledge, func(a, b Master) int { return membersSeen(b) - membersSeen(a) })
 	best := -1
-	for _, m := range informed {
+	for _, m := range byKnowledge {
 		for _, side := range m.Sides {
 			s.place(side, m)
 		}
@@ -157,8 +185,8 @@ func hosts(masters []Master) (all []string) {
 
 func list(names []string) string { return strings.Join(names, ", ") }
 
-// permitted turns a step into advice if steward does not control its machine, or if that is to be left out.
-func (s *scene) permitted(c Choice) Choice {
+// refuseIfNotPermitted turns a step into advice if steward does not control its machine, or if that is to be left out.
+func (s *scene) refuseIfNotPermitted(c Choice) Choice {
 	for _, m := range s.masters {
 		isOn := slices.Contains(c.On, m.Host)
 		isOfAll := len(c.On) == 0 && c.Action != Nothing
@@ -255,7 +283,7 @@ func (s *scene) continuePlan() (Choice, bool) {
 		c.Action, c.Member = Resume, m.Plan.Adds
 	}
 	if p.Kind == MemberPlan {
-		c = s.loggedIn(c)
+		c = s.askForLogin(c)
 	}
 	return c, true
 }
@@ -293,8 +321,8 @@ func (side Side) endpoints(except Member) (all []string) {
 	return all
 }
 
-// renew comes early: with expired certificates, healthy members look dead.
-func (s *scene) renew() (Choice, bool) {
+// renewCertificates comes early: with expired certificates, healthy members look dead.
+func (s *scene) renewCertificates() (Choice, bool) {
 	if !slices.ContainsFunc(s.masters, func(m Master) bool { return m.ExpiredAnywhere }) {
 		return Choice{}, false
 	}

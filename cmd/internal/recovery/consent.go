@@ -54,8 +54,8 @@ func (s *scene) writesSince(m Master) (n int64) {
 	return n
 }
 
-// withV2Keys adds them to the loss of a restore.
-func (s *scene) withV2Keys(c Choice) Choice {
+// addV2KeysToLoss adds them to the loss of a restore.
+func (s *scene) addV2KeysToLoss(c Choice) Choice {
 	onDisk := slices.ContainsFunc(s.masters, func(m Master) bool { return m.Disk.V2Keys })
 	served := slices.ContainsFunc(s.sides, func(side Side) bool { return side.V2Keys })
 	if c.Action.Weight() == Restore.Weight() && (onDisk || served) {

@@ -13,5 +13,5 @@
 // [AtStart] (heal_pod.go) decides for `steward member start`, before etcd starts in a pod or a container.
 // The member starts, rejoins, founds a cluster, restores one, or waits.
 //
-// The packages below cmd/steward/internal/recovercmd gather the facts and take the steps.
+// The packages below this one gather the facts and take the steps.
 package recovery

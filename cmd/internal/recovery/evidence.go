@@ -9,13 +9,13 @@ import (
 	"etcd-steward/internal/host"
 )
 
-// evidenced is the rule for every step that a diagnosis has led to. A step that loses nothing may be tried.
+// refuseIfHindered is the rule for every step that a diagnosis has led to. A step that loses nothing may be tried.
 // Any other step, question or verdict needs that no master is kept from working by something other than its
 // data.
-func (s *scene) evidenced(c Choice) Choice {
+func (s *scene) refuseIfHindered(c Choice) Choice {
 	lacksDaemon := func(m Master) bool { return m.Unfinished.DaemonDown && m.Login != nil }
 	if c.Action == Finish && slices.ContainsFunc(s.masters, lacksDaemon) { // setup gives stewardd the login
-		return s.loggedIn(c)
+		return s.askForLogin(c)
 	}
 	if c.Action.Weight() == Start.Weight() {
 		return c
@@ -34,7 +34,7 @@ func (s *scene) evidenced(c Choice) Choice {
 		causes = ranked(append(ownCauses(hindered), causes...))
 		return s.leaveToPerson(hindered, causes[0]).because(causes)
 	}
-	return s.loggedIn(c)
+	return s.askForLogin(c)
 }
 
 // hindrance returns what a person must see to on a master before a choice stands; nil if there is nothing.
@@ -137,8 +137,8 @@ func (s *scene) isOvertaken(m Master) bool {
 	return slices.ContainsFunc(s.masters, hasMore) || s.answersFurther([]Master{m}) != nil
 }
 
-// loggedIn keeps members that only want a password from counting as lost.
-func (s *scene) loggedIn(c Choice) Choice {
+// askForLogin keeps members that only want a password from counting as lost.
+func (s *scene) askForLogin(c Choice) Choice {
 	refused := s.where(func(m Master) bool { return m.Login != nil })
 	isInsisted := c.Action.Weight() == Restore.Weight() && (s.Insists || len(s.Gone)+len(s.Wiped) > 0)
 	if len(refused) == 0 || isInsisted || (s.hasQuorum() && c.Action.Weight() == 0) {

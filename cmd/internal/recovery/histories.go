@@ -290,10 +290,7 @@ func acceptAdvice(member string) hint.Text {
 
 // DoubtAdvice returns how the other data comes back, and how a member's running cluster is accepted instead.
 func DoubtAdvice(doubt host.Cause, member string) hint.Text {
-	var steps []hint.Text
-	for _, step := range doubt.Remedy {
-		steps = append(steps, step)
-	}
+	steps := slices.Clone(doubt.Remedy)
 	return hint.Join("; ", append(steps, acceptAdvice(member))...)
 }
 

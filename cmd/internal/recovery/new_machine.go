@@ -10,8 +10,8 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// equip gives blank machines the configuration with which they find the store.
-func (s *scene) equip() (Choice, bool) {
+// applyCard gives blank machines the configuration with which they find the store.
+func (s *scene) applyCard() (Choice, bool) {
 	for _, m := range s.masters {
 		switch {
 		case m.Blank && m.Store.isUnread():
@@ -28,7 +28,7 @@ func (s *scene) equip() (Choice, bool) {
 	found := fmt.Sprintf("On %s, neither etcd nor steward is set up.", list(hosts(lacking)))
 	hasData := func(m Master) bool { return m.Disk.State != NoData && !s.isOverruled(m) }
 	if !s.HasCard && !s.store.Configured && slices.ContainsFunc(lacking, hasData) {
-		return s.evidenced(Choice{}), true
+		return s.refuseIfHindered(Choice{}), true
 	}
 	if !s.HasCard && !s.store.Configured {
 		return refusal(found, hint.F("pass the recovery card: {steward recover --card-file FILE}; "+
@@ -40,9 +40,9 @@ func (s *scene) equip() (Choice, bool) {
 	}, true
 }
 
-// fetchKit gives a blank machine its settings and certificates, if there is a cluster that it could then ask,
+// restoreNodeKit gives a blank machine its settings and certificates, if there is a cluster that it could then ask,
 // or data that it could then start on.
-func (s *scene) fetchKit() (Choice, bool) {
+func (s *scene) restoreNodeKit() (Choice, bool) {
 	for _, m := range s.masters {
 		isBlind := len(s.sides) == 0 && len(m.Listening) > 0
 		hasData := m.Disk.State != NoData && m.HasKit && !s.isOverruled(m)
@@ -60,7 +60,7 @@ func (s *scene) fetchKit() (Choice, bool) {
 				Does: "Restore its node kit. If the others have a quorum, make it a member again.",
 			}, true
 		case m.Disk.State != NoData && !s.isOverruled(m):
-			return s.evidenced(Choice{}), true
+			return s.refuseIfHindered(Choice{}), true
 		case len(m.Sides) == 0:
 			return refusal(found+" The store has no node kit of its name, so it cannot ask them.",
 				hint.Plain("type it on a master first; once the cluster has a quorum, type it here again")), true
@@ -69,9 +69,9 @@ func (s *scene) fetchKit() (Choice, bool) {
 	return Choice{}, false
 }
 
-// enrollPlanner comes before other masters join a cluster that a new machine has restored. They trust that
+// enrollRestoringMachine comes before other masters join a cluster that a new machine has restored. They trust that
 // restore only once the machine is in the roster.
-func (s *scene) enrollPlanner() (Choice, bool) {
+func (s *scene) enrollRestoringMachine() (Choice, bool) {
 	for _, m := range s.masters {
 		side := s.sideOf(m.Self)
 		isUntrusted := m.Unfinished.Planned && m.Unfinished.NeedsCode && s.Point == ""
@@ -96,8 +96,8 @@ func (d Disk) mayHaveKeys() bool {
 	return d.State != NoData && d.Revision != firstRevision && (d.Revision > 0 || d.State != Sound)
 }
 
-// clearing lets a step first set the data of a package's etcd aside. Only a person gives up its keys.
-func (s *scene) clearing(c Choice) Choice {
+// clearPackagedEtcd lets a step first set the data of a package's etcd aside. Only a person gives up its keys.
+func (s *scene) clearPackagedEtcd(c Choice) Choice {
 	isOfAll := c.Action == AskMap || (c.Action.Weight() == Restore.Weight() && c.Action != Continue)
 	isJoining := slices.Contains([]Action{AskReplaced, RestoreKit, Rejoin, Resume, Continue}, c.Action)
 	for _, m := range s.masters {
@@ -166,8 +166,8 @@ func MapFlags(moves []Move) (entries, gone []string) {
 	return entries, gone
 }
 
-// proposeMap is for a cluster of which only the store is left, and for machines at other addresses.
-func (s *scene) proposeMap() (Choice, bool) {
+// askForMap is for a cluster of which only the store is left, and for machines at other addresses.
+func (s *scene) askForMap() (Choice, bool) {
 	isNew := func(m Master) bool {
 		hasMappedKit := m.Held && (m.Moved || !has(s.store.Members, m.Self))
 		hasNewName := m.Blank && !m.HasKit && len(s.store.KitHosts) > 0 && !s.isGone(m.Self) && !s.HasFile

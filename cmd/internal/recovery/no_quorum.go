@@ -31,8 +31,8 @@ func (d Disk) harm() int {
 
 func joinFlag(names []string) string { return strings.Join(names, ",") }
 
-// withoutQuorum starts what can be started. If that cannot be enough, it restores the best data that is left.
-func (s *scene) withoutQuorum() Choice {
+// regainQuorum starts what can be started. If that cannot be enough, it restores the best data that is left.
+func (s *scene) regainQuorum() Choice {
 	if s.Restored {
 		c := refusal("The restored cluster has no quorum.", hint.F("on each master: %s", doctorThere))
 		c.Patience = settlingTime

@@ -11,8 +11,8 @@ import (
 	"etcd-steward/internal/host"
 )
 
-// withQuorum decides which history goes on, and then brings everything else in line with it.
-func (s *scene) withQuorum() Choice {
+// repairWithQuorum decides which history goes on, and then brings everything else in line with it.
+func (s *scene) repairWithQuorum() Choice {
 	rivals := s.rivalsOf(s.claims())
 	kept, ask := s.settle(rivals, "There are several histories, and only you can tell which one is right.")
 	switch {

@@ -65,8 +65,8 @@ func (r Restoration) describe(flags []string) hint.Text {
 		"and lose the writes since: {steward restore plan %s}", term.Time(r.Done), r.Revision, flags)
 }
 
-// rewind restores the point that the person has named.
-func (s *scene) rewind() (Choice, bool) {
+// restoreNamedPoint restores the point that the person has named.
+func (s *scene) restoreNamedPoint() (Choice, bool) {
 	if s.Point == "" {
 		return Choice{}, false
 	}

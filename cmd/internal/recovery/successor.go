@@ -95,9 +95,9 @@ func (st standing) peerURL(move Move) string {
 	return u.String()
 }
 
-// succeed gives an empty machine the place of a dead member, while the others have a quorum. Once the machine
+// replaceDeadMaster gives an empty machine the place of a dead member, while the others have a quorum. Once the machine
 // has its files, the rules for any master without data take over.
-func (s *scene) succeed() (Choice, bool) {
+func (s *scene) replaceDeadMaster() (Choice, bool) {
 	st, goesOn := s.standing()
 	if !goesOn || s.Point != "" {
 		return Choice{}, false

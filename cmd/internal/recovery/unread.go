@@ -30,9 +30,9 @@ func (s *scene) unreadPlan() string {
 	return unread[0].PlanStatus.Reason()
 }
 
-// informed holds a step back that a fact which could not be read might forbid. A flag overrules that, since
+// refuseIfUnread holds a step back that a fact which could not be read might forbid. A flag overrules that, since
 // each step's own command checks again.
-func (s *scene) informed(c Choice) Choice {
+func (s *scene) refuseIfUnread(c Choice) Choice {
 	on := s.where(func(m Master) bool { return slices.Contains(c.On, m.Host) })
 	// A plan stops members on purpose.
 	isRelease := c.Action == Start && slices.ContainsFunc(on, func(m Master) bool { return m.Held })

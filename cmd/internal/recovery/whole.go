@@ -177,8 +177,8 @@ func (s *scene) distinct(members []Member) (all []Member) {
 	return all
 }
 
-// remembering adds the voters that a later look must still expect, although no member list has them.
-func (s *scene) remembering(c Choice) Choice {
+// addFormerVoters adds the voters that a later look must still expect, although no member list has them.
+func (s *scene) addFormerVoters(c Choice) Choice {
 	former := s.remembered()
 	if s.kept != nil {
 		former = slices.DeleteFunc(s.formerOf(*s.kept), s.kept.Has)

@@ -100,7 +100,11 @@ func (s *Session) Site() (*change.Site, error) {
 	return &change.Site{
 		Access: access, Backup: s.BackupNow, Identities: s.IdentitiesOrAsk, Pace: s.Pace.Members,
 		Ask: func(ctx context.Context, question string) bool { // --yes was meant for the plan
-			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s, question) == nil
+			asks := !s.Flags.Yes && s.Interactive()
+			if asks && s.Flags.DryRun {
+				s.Note("you would be asked: %s", question)
+			}
+			return asks && (s.Flags.DryRun || AskYes(ctx, s, question) == nil)
 		},
 		Host: &change.Host{
 			Daemon:  config.DaemonClusters,

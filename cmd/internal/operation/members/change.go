@@ -110,10 +110,14 @@ func (o *Options) changeMembers(ctx context.Context, s *session.Session, want re
 	}
 	m.site.CheckData = guardData(s, m.site, p, o.Force != "")
 	err = m.site.CheckData(ctx) // before a person is asked, and again once etcd is stopped
+	checked := ""
+	if err == nil && s.Flags.DryRun && c.Joins {
+		checked, err = c.Here(), c.CheckMachine(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	return m.Propose(ctx, p, proposal{change: c, session: s}, nil, func(r *plan.Runner) error {
+	return m.Propose(ctx, p, proposal{change: c, session: s}, checked, func(r *plan.Runner) error {
 		c.Runner = r
 		if err := m.inviteOthers(ctx, c); err != nil {
 			return err

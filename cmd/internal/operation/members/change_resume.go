@@ -99,10 +99,7 @@ func (m *Change) settleEarlier(ctx context.Context, want request) (resumed *earl
 			return e, nil
 		}
 	}
-	if m.Flags.DryRun {
-		return nil, nil
-	}
-	return nil, m.Store.CheckNoneOpen(ctx)
+	return nil, m.CheckNoneOpen(ctx) // before the gates, which that plan can have closed
 }
 
 // resume continues an earlier change. Its steps check the cluster again, as with `steward plan run`.
@@ -114,6 +111,11 @@ func (o *Options) resume(ctx context.Context, m *Change, e *earlierChange) error
 	}
 	if m.Flags.DryRun {
 		m.Note("plan %s is unfinished, and would be resumed", p.ID)
+		if st := e.State.Steps[membership.ActionCheckMachine]; st == nil || st.Mark != plan.DoneOK {
+			if err := c.CheckMachine(ctx); err != nil {
+				return err
+			}
+		}
 		return m.Answer(p, func(page *term.Page) { plans.PrintPlan(page, p, o.Kind) })
 	}
 	if !o.NoWait {

@@ -11,16 +11,20 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership"
 )
 
 // HashTimeout bounds the comparison of the members' data before a plan is made.
 const HashTimeout = 30 * time.Second
 
 // Propose shows a new plan, asks, opens it, and calls proceed with its runner. With --dry-run, the plan is
-// the answer instead.
-func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.Actions,
+// the answer instead. checked is the party whose machine the caller has checked; "" if none.
+func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, checked string,
 	proceed func(*plan.Runner) error,
 ) error {
+	if err := a.CheckNoneOpen(ctx); err != nil {
+		return err
+	}
 	if len(p.Parties()) > 1 && !a.OneMachine {
 		if err := a.Store.CheckLock(ctx); err != nil {
 			return err
@@ -29,6 +33,7 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 	show := func(page *term.Page) { printSteps(page, p, k, a.Brief) }
 	if a.Flags.DryRun {
 		a.noteSharing(p)
+		defer NoteUnchecked(a.Session, p, checked)
 		return a.Answer(p, show)
 	}
 	if a.Person.HasAgreed { // the steps are named as they are taken
@@ -47,7 +52,7 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 	if err := a.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
 		return err
 	}
-	r, err := a.Store.Runner(ctx, p, actions)
+	r, err := a.Store.Runner(ctx, p, nil)
 	if err != nil {
 		return err
 	}
@@ -61,6 +66,24 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 		return err
 	}
 	return proceed(r)
+}
+
+// CheckNoneOpen refuses while a plan is unfinished that the next one does not supersede.
+func (a *Plans) CheckNoneOpen(ctx context.Context) error {
+	if a.Store == nil || a.Supersedes != "" {
+		return nil
+	}
+	return a.Store.CheckNoneOpen(ctx)
+}
+
+// NoteUnchecked names the machines of a plan that its dry run has not looked at.
+func NoteUnchecked(s *session.Session, p *plan.Plan, checked string) {
+	others := slices.DeleteFunc(p.Parties(), func(party string) bool {
+		return party == checked || party == membership.Operator
+	})
+	if len(others) > 0 {
+		s.Note("not checked: the machine of %s, which is checked when its part begins", strings.Join(others, ", of "))
+	}
 }
 
 // Invite prints lines that end with a command for other machines, and the code that these ask for.

@@ -247,6 +247,7 @@ func (o *planning) propose(ctx context.Context, s *session.Session, r *planner.R
 		plans.PrintPlan(page, p, &o.Kind)
 	}
 	if s.Flags.DryRun {
+		defer plans.NoteUnchecked(s, p, p.Parties()[0])
 		return p, cmp.Or(s.Answer(p, show), o.checkPoint(ctx, s, r))
 	}
 	if err := s.Preview(show); err != nil {

@@ -100,10 +100,11 @@ func (s survivors) run(ctx context.Context) error {
 		return err
 	}
 	lacksProgram := s.findProgram(ctx, &o) // a salvage and a snapshot need none
-	switch planned, err := s.leadsToPlan(ctx); {
+	planned, err := s.leadsToPlan(ctx)
+	switch {
 	case err != nil:
 		return err
-	case planned:
+	case planned && !s.Flags.DryRun:
 		return s.restoreByPlan(ctx, o, lacksProgram)
 	}
 	r, h, err := s.makeSnapshot(ctx, o)
@@ -117,6 +118,10 @@ func (s survivors) run(ctx context.Context) error {
 	if err := s.Answer(r.Verdict, r.Verdict.Print); err != nil {
 		return err
 	}
+	if err := refuseRestart(s.machine.Etcds, o.From); err != nil && !planned { // a plan stops etcd itself
+		return err
+	}
+	s.Note("not checked: the replay of the log, and what the store has beyond it")
 	s.Note("dry run: nothing was changed")
 	return nil
 }

@@ -35,7 +35,7 @@ const storeWithin = 20 * time.Second
 // person if a plan is possible here.
 func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
 	requested := s.ByPlan
-	if s.Flags.DryRun || !requested && (!s.Interactive() || s.Flags.Yes || s.To != "") {
+	if !requested && (!s.Interactive() || s.Flags.Yes || s.To != "") {
 		return false, nil
 	}
 	err := s.checkPlannable(ctx)

@@ -118,7 +118,7 @@ func (p *pass) mend(ctx context.Context) (c recovery.Choice, cause string, err e
 	if err != nil {
 		return c, "", err
 	}
-	c, vigil, err := p.choose(ctx)
+	c, state, err := p.choose(ctx)
 	p.journal.Looked = time.Now().UTC()
 	err = errors.Join(err, p.journal.save())
 	switch {
@@ -131,7 +131,7 @@ func (p *pass) mend(ctx context.Context) (c recovery.Choice, cause string, err e
 		return c, "", p.journal.save()
 	case c.Action == recovery.Rejoin:
 		_ = status.MachineHealings.Begin(p.cluster, time.Now()) // without it, stewardd only says too much
-		err = p.rejoin(ctx, c, vigil)
+		err = p.rejoin(ctx, c, state)
 	}
 	if err != nil {
 		return c, "", err
@@ -156,27 +156,27 @@ func (p *pass) spareDisk() error {
 
 func (p *pass) choose(ctx context.Context) (recovery.Choice, recovery.HealState, error) {
 	p.here.Known = p.journal.urls()
-	vigil, err := p.vigil(ctx)
+	state, err := p.healState(ctx)
 	if err != nil {
-		return recovery.Choice{}, vigil, err
+		return recovery.Choice{}, state, err
 	}
 	// The disk of an etcd that a person has stopped is theirs, and is not even read.
-	early := vigil.Hindered()
+	early := state.Hindered()
 	if early.Action == recovery.Refuse {
-		return early, vigil, nil
+		return early, state, nil
 	}
 	facts, err := p.here.Look(ctx, local.Secrets{})
 	if err != nil {
-		return recovery.Choice{}, vigil, err
+		return recovery.Choice{}, state, err
 	}
-	c := recovery.Heal(facts, vigil)
+	c := recovery.Heal(facts, state)
 	if c.Action != recovery.Rejoin { // the look has read neither the journal nor the log of a running etcd
 		own := p.judgeMember(ctx)
 		if own.Action == recovery.Refuse {
 			c = own
 		}
 	}
-	return c, vigil, nil
+	return c, state, nil
 }
 
 func (p *pass) take(ctx context.Context, step local.Step) error {
@@ -185,11 +185,11 @@ func (p *pass) take(ctx context.Context, step local.Step) error {
 	return err
 }
 
-func (p *pass) rejoin(ctx context.Context, c recovery.Choice, vigil recovery.HealState) error {
+func (p *pass) rejoin(ctx context.Context, c recovery.Choice, state recovery.HealState) error {
 	p.Note("%s %s", c.Found, c.Does)
-	c.StopFirst = c.StopFirst || vigil.Newborn
+	c.StopFirst = c.StopFirst || state.Newborn
 	err := p.journal.begin(c, time.Now())
-	if err == nil && vigil.Newborn {
+	if err == nil && state.Newborn {
 		err = p.stopNewborn(ctx)
 	}
 	if err != nil {
@@ -271,8 +271,8 @@ func mountOf(dir string) string {
 	return at
 }
 
-// vigil gathers what only this unit knows.
-func (p *pass) vigil(ctx context.Context) (v recovery.HealState, _ error) {
+// healState gathers what only this unit knows.
+func (p *pass) healState(ctx context.Context) (v recovery.HealState, _ error) {
 	m, e, dir, err := p.own()
 	if err != nil {
 		return v, err

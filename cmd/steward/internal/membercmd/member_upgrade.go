@@ -87,7 +87,7 @@ func (o *upgradePlanOptions) run(ctx context.Context, s *command.Call) error {
 	} else if err != nil {
 		return err
 	}
-	return m.Propose(ctx, p, upgradeKind{}, nil, func(r *plan.Runner) error {
+	return m.Propose(ctx, p, upgradeKind{}, "", func(r *plan.Runner) error {
 		s.Note("add --etcd-binary, --image or --install-command to the next command, or be asked for etcd %s", to)
 		parties := strings.Join(slices.Sorted(slices.Values(p.Parties())), ", ")
 		if err := m.Invite(r, p, hint.F("on %s: {steward member upgrade run %s}", parties, p.ID)); err != nil {

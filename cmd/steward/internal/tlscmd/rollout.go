@@ -222,7 +222,7 @@ func (o *rolloutOptions) beginRollout(ctx context.Context, s *command.Call, all 
 				page.Line("mutual TLS is enabled already; see %s", hint.F("{steward tls check}"))
 			})
 	}
-	return all.Propose(ctx, p, &o.kind, nil, func(r *plan.Runner) error {
+	return all.Propose(ctx, p, &o.kind, party, func(r *plan.Runner) error {
 		if err := inviteToRollout(all, r, p, party); err != nil {
 			return err
 		}
