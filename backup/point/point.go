@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/rebuild"
@@ -334,4 +335,18 @@ func (r *Rebuilt) Lines(p Resolved) (lines []string) {
 			term.Counted(r.Assumed, "lease has", "leases have"), rebuild.AssumedTTL)
 	}
 	return lines
+}
+
+// workers is how many small objects are read at once: enough to hide a store's latency, few enough not to be
+// throttled.
+const workers = 16
+
+// Each calls f for every item, several at a time, and returns the first error.
+func Each[T any](ctx context.Context, items []T, f func(ctx context.Context, i int, item T) error) error {
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(workers)
+	for i, item := range items {
+		g.Go(func() error { return f(gctx, i, item) })
+	}
+	return g.Wait()
 }

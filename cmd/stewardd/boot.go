@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/platform"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
@@ -110,3 +111,18 @@ func (t *tail) Write(p []byte) (int, error) {
 }
 
 func (t *tail) String() string { return string(t.b) }
+
+// copyCredentialsCommand is what stewardd-secrets.service runs.
+func copyCredentialsCommand() *cli.Command {
+	return &cli.Command{
+		Name: "copy-credentials", Hidden: true, Usage: "copy the unit's credentials, for systemd before 247",
+		Action: func(c *cli.Context) error {
+			if os.Getenv("CREDENTIALS_DIRECTORY") != "" {
+				return nil // systemd passes them itself
+			}
+			return config.CopyCredentials("/", func(err error) {
+				_, _ = fmt.Fprintln(c.App.ErrWriter, "stewardd: warning:", err)
+			})
+		},
+	}
+}

@@ -2,8 +2,10 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -11,6 +13,9 @@ import (
 
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/daemon"
+	"etcd-steward/cmd/internal/daemon/notify"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 )
 
@@ -84,4 +89,25 @@ func describeSchedules(cfg *config.Config, cl *config.Cluster, now time.Time) (t
 		describe("prune-"+cp.Name, pruning)
 	}
 	return text, doubts
+}
+
+func testNotifyCommand(file cli.Flag) *cli.Command {
+	return &cli.Command{
+		Name: "test-notify", Usage: "send a test message to every notification URL",
+		Flags: []cli.Flag{file}, OnUsageError: usageError(hint.F("{stewardd test-notify --help}")),
+		Action: func(c *cli.Context) error {
+			if c.NArg() > 0 { // not quoted: it may be a URL
+				return fail.New(fail.Usage, errors.New("test-notify takes no arguments"),
+					"write the URLs to /etc/steward/credentials/notify-urls")
+			}
+			return daemon.SendTestMessage(c.Context, configPath(c), c.App.Writer)
+		},
+	}
+}
+
+func deliverCommand() *cli.Command {
+	return &cli.Command{
+		Name: notify.ChildCommand, Hidden: true, Usage: "send the notification on standard input",
+		Action: func(c *cli.Context) error { return notify.Child(os.Stdin, c.App.Writer) },
+	}
 }

@@ -14,7 +14,7 @@ var (
 	// printers take a format, and print one line for people.
 	printers = []string{"Note", "note", "Say", "say", "Line"}
 	// withoutResult are files whose warnings belong to no plan.
-	withoutResult = []string{"plancmd/status_watch.go", "restore/drill/drill.go"}
+	withoutResult = []string{"plancmd/status.go", "restore/drill/drill.go"}
 )
 
 // TestWarningsAreTyped: only then does a result get them.

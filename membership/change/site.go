@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -232,4 +233,21 @@ var normalPace = Pace{
 	Poll: time.Second, Hold: 10 * time.Second, NoProgress: 5 * time.Minute, Promote: 10 * time.Minute,
 	Retry: 5 * time.Minute, Add: 30 * time.Second, Dead: time.Minute, Watch: 10 * time.Second,
 	Calm: time.Minute, Settle: 5 * time.Second, Start: 2 * time.Minute,
+}
+
+// takeBackup precedes every change.
+func (j *job) takeBackup(ctx context.Context) error {
+	if _, err := j.survey(ctx); err != nil {
+		return err
+	}
+	if j.site.Backup == nil {
+		return fail.New(fail.Usage, errors.New("cannot take a backup: no store is configured"),
+			"name a store with --store URL")
+	}
+	id, err := j.site.Backup(ctx, j.say)
+	if err != nil {
+		return fmt.Errorf("take a backup before the change: %w", err)
+	}
+	j.Output = map[string]string{"backup": id}
+	return nil
 }

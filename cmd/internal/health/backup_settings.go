@@ -2,10 +2,12 @@ package health
 
 import (
 	"crypto/x509"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/pki/check"
@@ -131,6 +133,108 @@ func (b backupJudge) judgeCredentials() {
 			b.add(min(severityOf[p.Level], Warning), "token-expires", 0, draft{
 				Text: "the SAS token of " + whose + " " + when, Evidence: "until " + t.End.Format(time.RFC3339),
 				Next: hint.Plain("on each master, save a new token in " + t.File),
+			})
+		}
+	}
+}
+
+// An UntrustedKey signs this machine's backups, and is neither pinned nor on the roster.
+type UntrustedKey struct {
+	Host, Key string
+	// Roster and List report that the configuration has a roster, or a list of allowed signers.
+	Roster, List bool
+	// Revoked is the refusal of a backup, if the key was trusted once.
+	Revoked error
+}
+
+// judgeOwnKey leaves stewardd ready: with a flag, these backups can be restored.
+func (b backupJudge) judgeOwnKey() {
+	k := b.UntrustedKey
+	if k == nil {
+		return
+	}
+	f := draft{
+		Text:     "this host's signing key is not trusted: other machines would not restore its backups",
+		Evidence: fmt.Sprintf("no pin or roster has %s %s", k.Host, k.Key),
+	}
+	switch {
+	case k.Revoked != nil:
+		f.Evidence, f.Next = fmt.Sprintf("%s %s is revoked", k.Host, k.Key), fail.AdviceOf(k.Revoked)
+	case k.Roster:
+		f.Next = hint.F("with the join code: {steward setup --join}")
+	case k.List:
+		f.Next = hint.F("where the operator's key is: {steward backup trust add %s %s}", k.Host, k.Key)
+	default:
+		f.Next = hint.F("add %q to trust.hosts on every machine and on the recovery card; then: {systemctl reload stewardd}",
+			k.Host+" "+k.Key)
+	}
+	b.add(Warning, "key-untrusted", 0, f)
+}
+
+// judgeRevocations leaves stewardd ready: anybody who can write to the store can cause this finding.
+func (b backupJudge) judgeRevocations() {
+	if len(b.Unverified) == 0 {
+		return
+	}
+	evidence := b.Unverified[0]
+	if more := len(b.Unverified) - 1; more > 0 {
+		evidence += fmt.Sprintf("; and %d more", more)
+	}
+	b.add(Warning, "revocation-unverified", 0, draft{
+		Text: "the store has an unverified revocation: a restore may stop and ask about it", Evidence: evidence,
+		Next: hint.F("confirm or dismiss it: {steward backup trust list}"),
+	})
+}
+
+func (b backupJudge) judgeExampleKeys() {
+	if len(b.ExampleKeys) == 0 {
+		return
+	}
+	b.add(Warning, "example-keys", 0, draft{
+		Text:     "the configuration has keys of the example: strangers could decrypt or sign backups",
+		Evidence: "in " + strings.Join(b.ExampleKeys, ", "),
+		Next:     hint.F("replace or remove them on every machine and on the recovery card; then: {systemctl reload stewardd}"),
+	})
+}
+
+// Copy is what is known of a further store, compared with the first one.
+type Copy struct {
+	Name, Store string
+	Err         error // why it cannot be compared; the fields below are empty then
+	// Break says why the first store does not continue the history in the copy; "" if nothing says so.
+	Break string
+	// At least Waiting backups and segments await copying, the oldest one since Since.
+	Waiting int
+	Since   time.Time
+	Limit   time.Duration // how long it can wait
+}
+
+// judgeCopies judges the further stores. Only a break is critical: otherwise the first store has the backups.
+func judgeCopies(j *judge) {
+	for _, c := range j.Copies {
+		switch lag := j.Now.Sub(c.Since); {
+		case c.Break != "":
+			j.add(Critical, HistoryBreak, 0, draft{
+				Text: "the first store does not continue copy " + c.Name + ": data may be lost", Evidence: c.Break,
+				Next: hint.F("to get the earlier data back: {steward restore plan --store %s}; to accept the new history: {steward backup create --adopt}",
+					c.Name),
+			})
+		case fail.ExitCode(c.Err) == fail.Unsafe:
+			j.add(Warning, "copy-store", 0, draft{
+				Text: "copy " + c.Name + " receives no backups", Evidence: c.Err.Error(),
+				Next: fail.AdviceOf(c.Err).Or(hint.F("{steward backup copy --to %s}", c.Name)),
+			})
+		case c.Err != nil:
+			j.add(Warning, "copy-store", 0, draft{
+				Text: "copy " + c.Name + " cannot be checked", Evidence: c.Err.Error(),
+				Next: hint.F("{steward backup list --store %s}", c.Name),
+			})
+		case c.Waiting > 0 && lag > c.Limit:
+			j.add(Warning, "copy-lag", 0, draft{
+				Text: fmt.Sprintf("copy %s is %s behind", c.Name, span(lag)),
+				Evidence: fmt.Sprintf("backups and segments missing from %s: %d or more; at most %s is expected",
+					c.Store, c.Waiting, span(c.Limit)),
+				Next: hint.F("{steward backup copy --to %s}", c.Name),
 			})
 		}
 	}

@@ -185,7 +185,8 @@ func hosts(masters []Master) (all []string) {
 
 func list(names []string) string { return strings.Join(names, ", ") }
 
-// refuseIfNotPermitted turns a step into advice if steward does not control its machine, or if that is to be left out.
+// refuseIfNotPermitted turns a step into advice if steward does not control its machine, or if that is to be
+// left out.
 func (s *scene) refuseIfNotPermitted(c Choice) Choice {
 	for _, m := range s.masters {
 		isOn := slices.Contains(c.On, m.Host)

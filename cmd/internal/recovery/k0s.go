@@ -8,8 +8,8 @@ import (
 	"etcd-steward/internal/probe"
 )
 
-// adviseOnK0s chooses the steps that a person types on k0s. A controller sees only its own member, and whether the
-// others' peer ports are open. So the steps come with a condition, which names what is unknown.
+// adviseOnK0s chooses the steps that a person types on k0s. A controller sees only its own member, and
+// whether the others' peer ports are open. So the steps come with a condition, which names what is unknown.
 func (s *scene) adviseOnK0s() (Choice, bool) {
 	all := s.where(func(m Master) bool { return m.Controller != nil })
 	failing := s.where(func(m Master) bool { return m.Controller != nil && !s.serves(m) })

@@ -40,8 +40,8 @@ func (s *scene) applyCard() (Choice, bool) {
 	}, true
 }
 
-// restoreNodeKit gives a blank machine its settings and certificates, if there is a cluster that it could then ask,
-// or data that it could then start on.
+// restoreNodeKit gives a blank machine its settings and certificates, if there is a cluster that it could
+// then ask, or data that it could then start on.
 func (s *scene) restoreNodeKit() (Choice, bool) {
 	for _, m := range s.masters {
 		isBlind := len(s.sides) == 0 && len(m.Listening) > 0
@@ -69,8 +69,8 @@ func (s *scene) restoreNodeKit() (Choice, bool) {
 	return Choice{}, false
 }
 
-// enrollRestoringMachine comes before other masters join a cluster that a new machine has restored. They trust that
-// restore only once the machine is in the roster.
+// enrollRestoringMachine comes before other masters join a cluster that a new machine has restored. They
+// trust that restore only once the machine is in the roster.
 func (s *scene) enrollRestoringMachine() (Choice, bool) {
 	for _, m := range s.masters {
 		side := s.sideOf(m.Self)
@@ -96,7 +96,8 @@ func (d Disk) mayHaveKeys() bool {
 	return d.State != NoData && d.Revision != firstRevision && (d.Revision > 0 || d.State != Sound)
 }
 
-// clearPackagedEtcd lets a step first set the data of a package's etcd aside. Only a person gives up its keys.
+// clearPackagedEtcd lets a step first set the data of a package's etcd aside. Only a person gives up its
+// keys.
 func (s *scene) clearPackagedEtcd(c Choice) Choice {
 	isOfAll := c.Action == AskMap || (c.Action.Weight() == Restore.Weight() && c.Action != Continue)
 	isJoining := slices.Contains([]Action{AskReplaced, RestoreKit, Rejoin, Resume, Continue}, c.Action)

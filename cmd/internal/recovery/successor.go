@@ -95,8 +95,8 @@ func (st standing) peerURL(move Move) string {
 	return u.String()
 }
 
-// replaceDeadMaster gives an empty machine the place of a dead member, while the others have a quorum. Once the machine
-// has its files, the rules for any master without data take over.
+// replaceDeadMaster gives an empty machine the place of a dead member, while the others have a quorum. Once
+// the machine has its files, the rules for any master without data take over.
 func (s *scene) replaceDeadMaster() (Choice, bool) {
 	st, goesOn := s.standing()
 	if !goesOn || s.Point != "" {

@@ -63,8 +63,8 @@ func (f Flag) value() string { return strings.Join(f.Values, ",") }
 
 // FindsStore reports whether another machine needs the flag to find the same repository.
 func (f Flag) FindsStore() bool {
-	return f.IsShared && (slices.Contains([]string{ConfigFile.Flag, Cluster.Flag, Etcd.Flag, Store.Flag}, f.Name) ||
-		strings.HasPrefix(f.Name, "s3-") || strings.HasPrefix(f.Name, "azure-"))
+	isPlace := slices.Contains([]string{ConfigFile.Flag, Cluster.Flag, Etcd.Flag, Store.Flag}, f.Name)
+	return f.IsShared && (isPlace || strings.HasPrefix(f.Name, "s3-") || strings.HasPrefix(f.Name, "azure-"))
 }
 
 // Valued returns a flag with a value. [Line.With] and [Session.Words] ignore it if that is empty.

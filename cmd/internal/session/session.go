@@ -19,13 +19,16 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/change"
+	"etcd-steward/restore"
 )
 
 // Env is what a session gets from its surroundings. The zero value reads no file and prints nothing.
@@ -132,8 +135,8 @@ type Person struct {
 type Manner struct {
 	// IsBrief leaves out what is routine, since a person watches.
 	IsBrief bool
-	// IsTogether says that the other masters' parts are resumed at the same time. An earlier failure of theirs
-	// is then no reason to stop.
+	// IsTogether says that the other masters' parts are resumed at the same time. An earlier failure of
+	// theirs is then no reason to stop.
 	IsTogether bool
 }
 
@@ -174,7 +177,8 @@ func (s *Session) Usage(format string, a ...any) error {
 func (s *Session) ResolveConfig() (*config.Config, error) {
 	opts := s.Sources
 	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, s.namedCluster(), s.EtcdName()
-	opts.NoEtcd, opts.AsksOnce, opts.Flags = s.Operation.NoEtcd, true, slices.Concat(opts.Flags, s.Line.overrides())
+	opts.NoEtcd, opts.AsksOnce = s.Operation.NoEtcd, true
+	opts.Flags = slices.Concat(opts.Flags, s.Line.overrides())
 	if s.Operation.Configure != nil {
 		s.Operation.Configure(s, &opts)
 	}
@@ -292,4 +296,43 @@ type Pace struct {
 	Members  change.Pace
 	Recently time.Duration // in the place of recovery.Recently
 	Grace    time.Duration // in the place of timeline.LiveGrace, where setup asks if another cluster runs
+}
+
+// Codes of plans, and where they are kept.
+const (
+	CodeVariable  = "STEWARD_PLAN_CODE"
+	StateVariable = "STEWARD_STATE"
+	MaxCodeText   = 1 << 10
+	CodeTries     = 3
+	// DefaultState belongs to root alone. The user of stewardd owns /var/lib/steward, and could replace a
+	// journal there.
+	DefaultState = "/var/lib/steward-root"
+	// NotAuthenticated is printed below everything that was read without the plan's code.
+	NotAuthenticated = "not authenticated: anyone with write access to the store could have written this"
+)
+
+// StateDir returns the directory for journals and codes. It is absolute, since locks contain it.
+func (s *Session) StateDir() string {
+	dir := cmp.Or(s.Flags.StateDir, os.Getenv(StateVariable)) // also for commands without the flag
+	if dir == "" {
+		return DefaultState
+	}
+	if abs, err := filepath.Abs(dir); err == nil {
+		return abs
+	}
+	return dir
+}
+
+// StreamMemory is above the need of a stream of any length (80 MB, measured), and below what a master can
+// spare beside etcd.
+const StreamMemory = 110 << 20
+
+// BoundMemory limits the heap, which could otherwise double before garbage is collected.
+func BoundMemory() { platform.SetHeapLimit(StreamMemory) }
+
+// DeepBoot returns the scratch etcd of `verify --deep`, which backup cannot import. It runs in this process,
+// so the limit is lifted.
+func DeepBoot() verify.Boot {
+	platform.LiftHeapLimit()
+	return restore.Boot
 }

@@ -1,6 +1,8 @@
 package doctor
 
-import "time"
+import (
+	"time"
+)
 
 // clients has problems that Kubernetes and other clients report about etcd.
 var clients = []Signature{
@@ -75,5 +77,111 @@ var clients = []Signature{
 		Means: "a client uses a lease that etcd no longer has",
 		Cause: "the lease has expired during an outage, or a restore has gone back to before it",
 		Next:  steps("{steward health}", "restart the clients that repeat it for minutes, such as API servers"),
+	},
+}
+
+// requests has refused requests of clients.
+var requests = []Signature{
+	{ // api/v3rpc/rpctypes/error.go
+		ID: "auth", Severity: Warning, Any: or("etcdserver: permission denied",
+			"authentication failed, invalid user ID or password", "etcdserver: invalid auth token",
+			"etcdserver: user name is empty", "etcdserver: revision of auth store is old"),
+		Rare:  time.Hour,
+		Means: "permission denied for a client's request",
+		Cause: "a wrong user or password, a missing role, or a token that an election has made invalid",
+		Next: steps(
+			"{steward config show}  # which user is used",
+			"etcdctl user get USER, etcdctl role get ROLE",
+		),
+	},
+	{ // api/v3rpc/rpctypes/error.go
+		ID: "compacted", Severity: Warning, Any: or("mvcc: required revision has been compacted"),
+		Rare:  time.Hour,
+		Means: "a client requested history that is compacted",
+		Cause: "expected after a restore with a bumped revision, " +
+			"and from a client that was disconnected for long",
+		Next: steps(
+			"{steward health}",
+			"clients recover by listing again; restart those that repeat it for minutes",
+		),
+	},
+	{ // api/v3rpc/rpctypes/error.go
+		ID: "future-revision", Severity: Serious, Any: or("mvcc: required revision is a future revision"),
+		Means: "a client knows a newer revision than this member has",
+		Cause: "the member lags far behind, or a restore without a bumped revision has cut the history",
+		Next: steps(
+			"{steward health}",
+			"after a restore: restart every client that watches, the API servers first",
+		),
+	},
+	{ // api/v3rpc/rpctypes/error.go
+		ID: "request-too-large", Severity: Warning,
+		Any: or("etcdserver: request is too large", "trying to send message larger than max",
+			"etcdserver: too many operations in txn request"),
+		Rare:  time.Hour,
+		Means: "a client's request exceeds etcd's size limit",
+		Cause: "an object of more than 1.5 MiB (max-request-bytes), or more than 128 operations (max-txn-ops)",
+		Next: steps(
+			"{steward health}",
+			"make the object smaller: large values slow down every member",
+		),
+	},
+	{ // server/etcdserver/v3_server.go
+		ID: "too-many-requests", Severity: Serious, Any: or("etcdserver: too many requests"),
+		Means: "etcd applies requests slower than they arrive",
+		Cause: "a slow disk, or a client that sends too many",
+		Next:  steps("{steward health}  # the disk's latency", "check for slow-disk in the same log"),
+	},
+}
+
+// kubeadmFailed begins the last error of every kubeadm command that has phases.
+const kubeadmFailed = "error execution phase "
+
+// kubeadm has what kubeadm init, join, upgrade and reset report about etcd.
+var kubeadm = []Signature{
+	{ // kubeadm: phase check-etcd of join, and upgrade
+		ID: "kubeadm-unhealthy", Severity: Serious,
+		Any:   or("etcd cluster is not healthy", "failed to dial endpoint…with maintenance client"),
+		Means: "a member does not answer, and kubeadm requires all of them",
+		Cause: "a master is down, or was reinstalled or deleted while its member stayed in the cluster",
+		Next: steps(
+			"{steward health}  # on a working master: which member does not answer",
+			"if it is permanently lost: {steward member remove NAME}, then run kubeadm again",
+		),
+	},
+	{ // kubeadm: its etcd client, and the preflight check of an external etcd
+		ID: "kubeadm-endpoints", Severity: Serious,
+		Any: or("error syncing endpoints with etcd", "could not retrieve the list of etcd endpoints",
+			"[ERROR …ExternalEtcdVersion"),
+		Means: "kubeadm cannot find or reach etcd",
+		Cause: "etcd is down, its pods or kubeadm's configuration name old addresses, or TLS fails",
+		Next:  steps("{steward health}  # on a working master", checkTLS),
+	},
+	{ // kubeadm: the etcd phases of join and upgrade
+		ID: "kubeadm-member", Severity: Serious,
+		Any: or("timeout waiting for etcd cluster to be available", "error creating local etcd static pod",
+			"fatal error when trying to upgrade the etcd", "Failed to upgrade etcd"),
+		Means: "kubeadm could not add or restart this master's member",
+		Cause: "the cluster refused the member, its pod does not start, or its peer URL is unreachable",
+		Next: steps(
+			"{steward doctor}  # on this master: etcd's own log",
+			"{steward member list}  # on another master: whether an unstarted member was left",
+		),
+	},
+	{ // kubeadm: preflight checks
+		ID: "kubeadm-leftover", Severity: Serious,
+		Any:   or("DirAvailable-…etcd…is not empty", "[ERROR …-2379]", "[ERROR …-2380]", "[ERROR …etcd.yaml"),
+		Means: "kubeadm has found an etcd or its data on this machine",
+		Cause: "the machine is or was a master, or its data directory was restored",
+		Next: steps(
+			"{steward config show}  # which etcd is set up here",
+			"keep a copy of the data directory before kubeadm reset, which deletes it",
+		),
+	},
+	{ // kubeadm: phase remove-etcd-member of reset
+		ID: "kubeadm-not-removed", Severity: Serious, Any: or("ailed to remove etcd member"),
+		Means: "kubeadm reset has left this master's member in the cluster",
+		Cause: "etcd was unreachable, or refused the removal",
+		Next:  steps("{steward member list}  # on another master", "{steward member remove NAME}"),
 	},
 }

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"crypto/sha256"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/helm"
+	"etcd-steward/restore/kube/prepare"
 )
 
 // MaxListed bounds a list. The newest deletions are kept.
@@ -152,3 +154,165 @@ func (t *Tracker) selects(i int, ref kube.Ref, meta *metav1.ObjectMeta) bool {
 }
 
 type typeInList struct{ name, list string }
+
+// A burst ends with a pause. Where times are unknown, as in a snapshot file, revisions stand in for them.
+const (
+	burstPause     = time.Minute
+	burstRevisions = 100
+)
+
+// A Burst is a run of deletions without a pause, as by `kubectl delete -f`. That they belong together is a
+// guess: etcd does not record who deletes. Routine deletions neither join a burst nor prolong it.
+type Burst struct {
+	// Deletions begin with the oldest. They include those that are not selected.
+	Deletions []*Deletion
+	// Last is the revision of its last change.
+	Last object.Revision
+
+	seen time.Time // of that change
+}
+
+// continuesBurst reports whether the current step follows the newest burst without a pause.
+func (t *Tracker) continuesBurst() bool {
+	return t.burst != nil && t.follows(t.burst.Last, t.burst.seen)
+}
+
+// follows reports whether the current step comes after a change without a pause.
+func (t *Tracker) follows(revision object.Revision, seen time.Time) bool {
+	now := t.step.seen.By
+	if now.IsZero() || seen.IsZero() {
+		return t.step.last-revision <= burstRevisions
+	}
+	return now.Sub(seen) <= burstPause
+}
+
+// joinBurst adds a deletion that no other has caused. The second deletion of one name begins a new burst,
+// since one restore point cannot undo both.
+func (t *Tracker) joinBurst(d *Deletion) {
+	name := d.key
+	if d.Release.Name != "" { // each installation has other records
+		name = d.Release.String()
+	}
+	if !t.continuesBurst() || t.burstKeys[name] || len(t.burstKeys) == MaxListed {
+		t.burst, t.burstKeys = &Burst{Last: t.step.last, seen: t.step.seen.By}, map[string]bool{}
+	}
+	d.Burst, t.burstKeys[name] = t.burst, true
+	t.burst.Deletions = append(t.burst.Deletions, d)
+}
+
+// prolongBurst counts a change that belongs to a deletion. kubectl waits for such changes before it goes on.
+func (t *Tracker) prolongBurst(cause *Deletion) {
+	if cause.Burst == t.burst && t.continuesBurst() {
+		t.burst.Last, t.burst.seen = t.step.last, t.step.seen.By
+	}
+}
+
+// noteWrite tells a listed deletion of the last change of an object that it removes. It reports whether that
+// needs the object's content: most writes change only the status.
+func (d *Deletion) noteWrite(created, written int64, c *contents) (needsContent bool) {
+	b := d.Burst
+	if !d.listed || b == nil || d == b.Deletions[0] || written <= int64(b.Deletions[0].Before) {
+		return false
+	}
+	if c != nil && c.changed > created && c.changed <= int64(d.Before) {
+		d.Edited = max(d.Edited, object.Revision(c.changed))
+	}
+	return true
+}
+
+// noteWritesOfRemaining is noteWrite for the objects that a terminating namespace or CRD has yet to remove.
+// It returns the keys whose content is needed.
+func (t *Tracker) noteWritesOfRemaining(listed []*Deletion) (keys []string) {
+	isUnderWay := func(d *Deletion) bool { return d.State == Terminating && IsContainer(d.Object) }
+	if !slices.ContainsFunc(listed, isUnderWay) {
+		return nil
+	}
+	for key, v := range t.objects {
+		if v.deletion != nil {
+			continue
+		}
+		o, meta := v.read(t.part.Reader, key)
+		if o == nil || isRoutine(o.Ref, meta) {
+			continue
+		}
+		d := t.containerDeletion(o.Ref)
+		if d != nil && d.cause().noteWrite(v.created, v.written, v.contents) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// A digest stands for the content of an object. It is zero if that was not read.
+type digest [sha256.Size]byte
+
+// digestOf leaves out the fields that differ even after a successful undo.
+func digestOf(o *kube.Object) digest {
+	u, err := o.Decode()
+	if err != nil {
+		return digest{}
+	}
+	u = prepare.Content(u)
+	switch o.Type() {
+	case "services":
+		for _, a := range prepare.Addresses(u) {
+			a.Drop()
+		}
+	case "cronjobs.batch":
+		prepare.Suspend(u)
+	case "persistentvolumes":
+		prepare.Carry(u, nil, "spec", "claimRef", "uid")
+		prepare.Carry(u, nil, "spec", "claimRef", "resourceVersion")
+	}
+	text, _ := u.MarshalJSON() // it has only the types of JSON
+	return sha256.Sum256(text)
+}
+
+// Compare makes the Tracker read the content of some keys, which is slow. They are DeletionList.Recreated of
+// an earlier reading of the same history.
+func (t *Tracker) Compare(keys []string) {
+	t.compared = map[string]bool{}
+	for _, key := range keys {
+		t.compared[key] = true
+	}
+}
+
+// contents are the first and the last content of an object, before its deletion began.
+type contents struct {
+	first, last digest
+	changed     int64 // the revision that has written the last content
+}
+
+// lastContent is zero if the version is not compared.
+func (v *version) lastContent() digest {
+	if v.contents == nil {
+		return digest{}
+	}
+	return v.contents.last
+}
+
+func (t *Tracker) readContents(v *version, o *kube.Object) {
+	if !t.compared[o.Key] {
+		return
+	}
+	now := digestOf(o)
+	if v.contents == nil {
+		v.contents = &contents{first: now}
+	}
+	if v.contents.last != now {
+		v.contents.last, v.contents.changed = now, o.Revision
+	}
+}
+
+// replaces reports whether an object was created after a deletion, with other content. An object that came
+// back and was edited later does not count, and neither does one that has got the old content by now.
+func (v *version) replaces(d *Deletion) bool {
+	if v.created == d.created || v.contents == nil || d.contents == nil {
+		return false
+	}
+	if d.earlier != nil && v.contents.last == d.earlier.last { // the deletion was a step of an undo
+		return false
+	}
+	old := d.contents.last
+	return old != digest{} && v.contents.first != old && v.contents.last != old
+}

@@ -12,13 +12,18 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/config"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/cluster"
 )
 
 // Operation is that of [SetUp], [Undo], [Card] and [ApplyCard].
@@ -336,4 +341,107 @@ func Undo(ctx context.Context, s *session.Session) error {
 			term.Counted(len(u.result.Files), "file", "files"))
 		p.Line("Backups, identities and this master's signing key are unchanged.")
 	})
+}
+
+// offerHealing asks no question, so that scripts which answer those of earlier releases keep working.
+func (u *setupRun) offerHealing(context.Context) error {
+	cl := &u.before.Clusters[0]
+	switch owner := u.Machine().Owner; {
+	case owner != nil && u.options.Heal != nil && *u.options.Heal:
+		u.Warn("--heal has no effect here: %s manages the members of this etcd", owner.Name)
+	case u.options.Heal != nil:
+		u.answers.Heal = u.options.Heal
+	case cl.HealingChosen():
+		u.answers.Heal = &cl.Heal.Enabled
+	case owner == nil && u.Interactive() && !u.Flags.Yes:
+		u.Note("With three masters, one that loses its data can rejoin by itself: %s", hint.F("{steward setup --heal}"))
+	}
+	return nil
+}
+
+// healingChange is the line of the preview, which does not show the contents of the files.
+func healingChange(isOn bool) string {
+	if isOn {
+		return "turn healing on, which starts steward-heal.service as root"
+	}
+	return "turn healing off"
+}
+
+func (u *setupRun) shareProxy(context.Context) (err error) {
+	if u.answers.Proxy, err = u.machine.ShareProxy(); u.answers.Proxy != nil {
+		u.Note("using a proxy, here and in the units; to use none, set HTTPS_PROXY and HTTP_PROXY to empty values")
+	}
+	return err
+}
+
+func (u *setupRun) checkShare(context.Context) error {
+	dir := store.Directory(u.Config.Store)
+	if dir == "" {
+		return nil
+	}
+	if u.machine.LocksLocally(dir) {
+		u.Warn("other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
+	}
+	return setup.CheckShare(dir, u.result.DryRun)
+}
+
+// warnOfLayout refuses nothing: the backups are of use also for a restore by hand.
+func (u *setupRun) warnOfLayout(context.Context) error {
+	m := u.Machine()
+	for i := range m.Etcds {
+		err := cluster.CheckLayout(m, &m.Etcds[i])
+		if err != nil {
+			u.Warn("a restore would refuse this machine: %v; %s", err, fail.AdviceOf(err))
+		}
+	}
+	return nil
+}
+
+// chooseCAKeys decides whether the node kit has the keys of authorities. A new master follows the first
+// one. Without a person or a flag, an existing installation's choice stays open.
+func (u *setupRun) chooseCAKeys(ctx context.Context) error {
+	cl, include := &u.before.Clusters[0], u.options.CAKeys != nil && *u.options.CAKeys
+	if owner := u.Machine().Owner; include && owner != nil && owner.Token() == "" && owner.Controller == nil {
+		u.Warn("--ca-keys has no effect here: no node kit is stored on %s", owner.Name)
+	}
+	switch encrypted := len(u.enrollment.Roster.Settings.Recipients) > 0; {
+	case include && !encrypted:
+		return u.Usage("--ca-keys needs encryption: without recipients, no node kit is stored")
+	case u.options.CAKeys != nil:
+		u.answers.CAKeys = &include
+		return nil
+	case encrypted && cl.CAKeysChosen():
+		u.answers.CAKeys = &cl.Kit.CAKeys
+		return nil
+	case !encrypted:
+		return nil
+	case u.options.Join && u.before.Trust.RosterKey == "" && !u.service.Enabled && len(u.masters) > 0 &&
+		u.masters[0].CAKeys != nil:
+		u.answers.CAKeys = u.masters[0].CAKeys
+		u.Note("as on %s: --ca-keys=%t", u.masters[0].Host, *u.answers.CAKeys)
+		return nil
+	}
+	files, canAsk := checkup.CAKeys(u.Machine()), u.Interactive() && !u.Flags.Yes
+	if len(files) == 0 || !canAsk && !u.isNewInstallation {
+		return nil
+	}
+	if !canAsk {
+		u.Note("the encrypted node kit includes the CA keys; --ca-keys=false keeps them out")
+		u.answers.CAKeys = new(true)
+		return nil
+	}
+	session.NoteCommands(u.Session, "A lost master cannot be fully restored without these CA keys", files...)
+	u.Note("With them in the backups, whoever has the identity can issue certificates.")
+	return u.askUntilValid(ctx, term.Ask, "Include them in the encrypted node kit (recommended)? [Y/n]",
+		func(text string) error {
+			switch strings.ToLower(text) {
+			case "", "y", "yes":
+				include = true
+			case "n", "no":
+			default:
+				return u.Usage("answer y or n")
+			}
+			u.answers.CAKeys = &include
+			return nil
+		})
 }

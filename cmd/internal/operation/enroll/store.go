@@ -7,16 +7,22 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup/planstore"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/timeline"
+	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/internal/session"
+	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // openAnswered opens the repository as the daemon will, before any file is written.
@@ -137,4 +143,116 @@ func (u *setupRun) keepHardened(ctx context.Context) error {
 		return nil
 	}
 	return fail.Hint(session.AskYes(ctx, u.Session, "Store them on this master anyway?"), advice)
+}
+
+// findAzureLogin chooses the daemon's login. A secret becomes a credential, unless the configuration names
+// its file.
+func (u *setupRun) findAzureLogin() error {
+	if (u.options.Keys != config.S3Keys{}) {
+		return u.Usage("--s3-keys-file does not apply to %s: use --azure-key-file", u.Config.Store)
+	}
+	sc, err := u.Config.StoreConfig()
+	if err != nil {
+		return err
+	}
+	u.answers.Azure = &setup.AzureLogin{Azure: u.Config.Azure}
+	named := func(field string) bool { return strings.HasPrefix(u.originOf(field), config.DefaultPath) }
+	if !named("azure.key_file") && !named("azure.sas_token_file") {
+		u.answers.Azure.Secret = sc.Azure.Secret
+	}
+	if u.Config.Azure.SASTokenFile != "" {
+		u.Note("%s", describeToken(*sc.Azure.Secret))
+	}
+	return nil
+}
+
+func describeToken(token string) string {
+	if _, end := store.SASValidity(token); !end.IsZero() {
+		return "the SAS token expires at " + end.Format(time.RFC3339) + ", and backups stop then (docs/backup/azure.md)"
+	}
+	return "the SAS token has no date: steward cannot warn before its stored access policy expires"
+}
+
+// azureJoinFlags returns the flags with which another master reaches the store. It needs a copy of the file.
+func (u *setupRun) azureJoinFlags() []string {
+	l := u.answers.Azure
+	if l == nil {
+		return nil
+	}
+	words := l.Flags()
+	for _, f := range [][2]string{{"--azure-key-file", l.KeyFile}, {"--azure-sas-token-file", l.SASTokenFile}} {
+		if abs, err := filepath.Abs(f[1]); f[1] != "" && err == nil {
+			words = append(words, f[0], abs)
+		}
+	}
+	return words
+}
+
+// admitEtcd refuses another cluster's repository, and a stray etcd, such as the one that a package starts.
+func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
+	policy, err := u.before.TrustPolicy()
+	if err != nil {
+		return err
+	}
+	if u.options.Join {
+		policy.RosterKey, _ = trust.ParseKey(u.answers.RosterKey)
+	}
+	// A machine that is refused gets no key, and raises no alarm on the masters.
+	policy.Signer = func() (*trust.Signer, error) { return nil, errors.New("this machine is not set up") }
+	r := u.repo.Trusting(policy)
+	if _, err := r.Signers().Apply(ctx); err != nil {
+		return err
+	}
+	h, err := timeline.ReadHistory(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	// The revision must be newer than the marks that it is compared with.
+	if c, ok := timeline.AskCluster(ctx, u.lookAtEtcd, session.Hostname()); ok {
+		if err := h.Yield(ctx, c, h.Cause(c), cmp.Or(u.Pace.Grace, timeline.LiveGrace)); err != nil {
+			return err
+		}
+	}
+	return h.Admit(ctx, u.etcd, time.Now())
+}
+
+// admitSecondary refuses the repository of another cluster. It writes nothing: nobody has been asked yet.
+func (u *setupRun) admitSecondary(ctx context.Context, name string, live timeline.Cluster) error {
+	r, err := u.openCluster(ctx, name)
+	if err != nil {
+		return err
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	_, claimed := r.Identity()
+	if err != nil || !claimed {
+		return err
+	}
+	h, err := timeline.ReadHistory(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	return h.Admit(ctx, live, time.Now())
+}
+
+// checkHistory fails if a restore would not use the backups of this etcd.
+func (u *setupRun) checkHistory(ctx context.Context, r *repo.Repo) error {
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return err
+	}
+	h, err := timeline.ReadHistory(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	c, ok := timeline.AskCluster(ctx, u.lookAtEtcd, session.Hostname())
+	if !ok || h.Cause(c) == "" {
+		return nil
+	}
+	advice := hint.F("{steward health}")
+	// The restore's signer may not be on the roster yet.
+	if u.options.Join && slices.Contains(catalog.Successors, c.ID) {
+		advice = hint.F("after a restore, the master that has planned it must join too; then: %s", advice)
+	}
+	return session.Wanting(advice,
+		"stewardd runs, but this etcd does not continue the backed-up history: %s", h.Cause(c))
 }

@@ -239,7 +239,8 @@ func (d *dataDirRun) restoreOptions(ctx context.Context, s *session.Session) (re
 		return o, err
 	}
 	s.TypedIdentities = o.Identities
-	src, err := source.Choose(ctx, s, source.Request{Use: source.Restoring, Point: o.Point, IsNamed: d.IsNamed})
+	src, err := source.Choose(ctx, s,
+		source.Request{Use: source.Restoring, Point: o.Point, IsNamed: d.IsNamed})
 	if err == nil {
 		o.Repo, o.Point, o.CommonArgs = src.Repo, src.Point, s.CommonArgs()
 	}

@@ -7,9 +7,14 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
+	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/internal/operation/reconcile"
 	"etcd-steward/cmd/internal/session"
@@ -19,7 +24,9 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/platform"
+	"etcd-steward/restore"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/keys"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/planner"
 )
@@ -200,4 +207,83 @@ func (f *Finished) awaitReconciled(ctx context.Context) error {
 	defer func() { f.Stdout = result }()
 	f.Stdout = f.Stderr
 	return reconcile.Verify(ctx, f.Session, r)
+}
+
+// rosterPatience bounds the request for trusted keys by a restore that needs no store.
+const rosterPatience = 3 * time.Second
+
+// isOutsider reports whether the masters will ignore this machine's record of a restore.
+func isOutsider(ctx context.Context, s *session.Session) bool {
+	if s.Config.Store == "" || isLocal(s) {
+		return false
+	}
+	if len(s.Repos) > 0 { // some may have been opened before this machine had its key
+		return !slices.ContainsFunc(s.Repos, func(r *repo.Repo) bool { return !r.Trust().IsOutsider() })
+	}
+	configured, err := s.TrustPolicy()
+	if err != nil || !configured.IsOutsider() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, rosterPatience)
+	defer cancel()
+	r, err := session.ReachRepository(ctx, s.Silent())
+	return err == nil && r.Trust().IsOutsider() // without the store, the restore says that it is not recorded
+}
+
+// warnOutsider comes before the question of a restore whose summary lacks the warning.
+func warnOutsider(ctx context.Context, s *session.Session) bool {
+	outsider := isOutsider(ctx, s)
+	if outsider {
+		s.Warn("%s", restore.OutsiderWarning)
+	}
+	return outsider
+}
+
+// noteAcceptance ends an outsider's restore.
+func noteAcceptance(ctx context.Context, s *session.Session) {
+	if isOutsider(ctx, s) {
+		_ = s.PrintTo(s.Stderr, restore.PrintAcceptance)
+	}
+}
+
+// recordFile records a restore from a file in the configured store. If that fails, as with keys that cannot
+// write the record, or if it will not count, the result asks for an acceptance.
+func recordFile(ctx context.Context, s *session.Session, res *restore.Result, outsider bool) {
+	if s.Config.Store == "" {
+		return
+	}
+	res.Notes = slices.DeleteFunc(res.Notes,
+		func(note string) bool { return strings.Contains(note, timeline.AcceptCommand.String()) })
+	res.Recorded = session.ExplainRestore(ctx, s, res.ClusterID, res.NewRevision) && !outsider
+	if !res.Recorded {
+		res.Accept = timeline.AcceptCommand.Commands()[0].Words
+	}
+}
+
+// WarnOfExport names the deletions under way and the stale locks in an exported file; "" is a stream. Locks
+// are compared only with the store, since an export never connects to the cluster.
+func WarnOfExport(ctx context.Context, s *session.Session, view backup.ViewOptions, p point.Point,
+	file string,
+) {
+	if file == "" {
+		s.Note("not checked for deletions under way or stale locks: that needs --to FILE")
+		return
+	}
+	stored := &keys.Repo{View: backup.ViewOptions{Repo: view.Repo, Identities: view.Identities}}
+	at, err := stored.Locate(ctx, p)
+	if err != nil {
+		s.Note("not checked for deletions under way or stale locks: %v", err)
+		return
+	}
+	deletions := DeletionCheck{View: stored.View, At: point.Point{Timeline: at.Timeline}}
+	deletions.Inspect(ctx, file, 0)
+	deletions.Warn(ctx, s)
+	later := &keys.LaterHistory{Repo: stored, At: at, Scratch: s.SpoolDir, Patience: glance}
+	l, err := keys.CompareLeases(ctx, later,
+		keys.LeaseOptions{Rebuilt: keys.LeasedIn(ctx, file, at.Revision), Patience: LossPatience})
+	if stale := staleLeases(l); len(stale) > 0 {
+		noteLeases(s, l, stale, laterState(l, at))
+	} else if err = cmp.Or(err, doubtOf(l)); err != nil && ctx.Err() == nil {
+		s.Note("not checked whether locks have changed their holder: %.200v", err)
+	}
 }

@@ -116,7 +116,8 @@ func (*Kind) AfterClose(ctx context.Context, all *plans.Plans, p *plan.Plan) err
 
 // joinRestore joins the restore of an ID, or the one that is in progress. It also returns this
 // master's party.
-func (k *Kind) joinRestore(ctx context.Context, s *session.Session, id string, o plans.JoinOptions, d direction) (
+func (k *Kind) joinRestore(ctx context.Context, s *session.Session, id string, o plans.JoinOptions,
+	d direction) (
 	j *plans.Joined, party string, err error,
 ) {
 	if err := FollowPlan(ctx, s, id); err != nil {

@@ -51,7 +51,8 @@ func FindLoss(ctx context.Context, s *session.Session, at *point.Located, o back
 func laterFor(s *session.Session, at *point.Located, o backup.ViewOptions, without string,
 ) *keys.LaterHistory {
 	return &keys.LaterHistory{
-		Repo: &keys.Repo{View: o}, At: at, Without: segments(without), Scratch: s.SpoolDir, Patience: countPatience,
+		Repo: &keys.Repo{View: o}, At: at, Without: segments(without), Scratch: s.SpoolDir,
+		Patience: countPatience,
 	}
 }
 

@@ -2,12 +2,17 @@ package restores
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
@@ -28,8 +33,8 @@ type ContinueOptions struct {
 	Check KubeCheck
 }
 
-// Continue executes or resumes this master's part of a restore. It returns nil if that is not finished by this
-// call, or without the store.
+// Continue executes or resumes this master's part of a restore. It returns nil if that is not finished by
+// this call, or without the store.
 func Continue(ctx context.Context, s *session.Session, o ContinueOptions) (*Finished, error) {
 	run := o.run
 	if o.IsOffline {
@@ -75,7 +80,8 @@ func (o *ContinueOptions) run(ctx context.Context, s *session.Session) error {
 }
 
 // confirmLate checks the masters that --without names, and asks whether they are down.
-func (o *ContinueOptions) confirmLate(ctx context.Context, s *session.Session, p planner.Part, own string) error {
+func (o *ContinueOptions) confirmLate(ctx context.Context, s *session.Session, p planner.Part, own string,
+) error {
 	if len(o.Late) == 0 {
 		return nil
 	}
@@ -141,4 +147,171 @@ func Rollback(ctx context.Context, s *session.Session, o RollbackOptions) error 
 		err = j.Rollback(ctx, party, o.Lost)
 	}
 	return adviseOffline(s, o.ID, backward, err)
+}
+
+// adviseOffline adds to a failure of the store how a restore continues without it.
+func adviseOffline(s *session.Session, id string, d direction, err error) error {
+	for _, kind := range []error{
+		store.Unreachable, store.Unavailable, store.NoBucket, store.NoSpace,
+		plan.ErrLockLost,
+	} {
+		if !errors.Is(err, kind) {
+			continue
+		}
+		if _, _, none := NodeOf(s).Kept(id); none == nil {
+			return fail.Hint(err, hint.F("when the store is back: %s; without it, on every master: {%s --offline}",
+				onThisMaster(s, d.command), onAnyMaster(s, d.command)))
+		}
+	}
+	return err
+}
+
+// hintOffline makes the commands in the hint of a step work without the store. run is the one that resumes.
+func hintOffline(s *session.Session, p *plan.Plan, run hint.Text, err error) error {
+	return fail.Hint(err, redirect(fail.AdviceOf(err), p.ID, func(d direction, _ bool) hint.Text {
+		if d.goal == plan.Done {
+			return hint.F("{%s --offline}", run)
+		}
+		return hint.F("{%s --offline}", onAnyMaster(s, d.command))
+	}))
+}
+
+// joinOffline is joinRestore from this machine's own copy of the plan.
+// If the store answers after all, the plan must allow the command there.
+func joinOffline(ctx context.Context, s *session.Session, id string, d direction, question string) (
+	j planner.Part, party string, err error,
+) {
+	n := NodeOf(s)
+	if j, party, err = n.Kept(id); err != nil {
+		return j, "", err
+	}
+	if phase, known := n.StoredPhase(ctx, j.Plan.ID); known && phase != plan.Open && phase != d.settled {
+		return j, "", fail.Refused(
+			fmt.Errorf("the store answers, and plan %s is %s there", j.Plan.ID, plans.PhaseText(phase)),
+			onThisMaster(s, d.command))
+	}
+	if j.Runner.Actions, err = n.OfflineActions(); err != nil {
+		return j, "", err
+	}
+	if d.goal == plan.Done {
+		n.WarnOfUnbuilt(j, party)
+	}
+	s.Note("plan %s, made at %s: %s", j.Plan.ID, term.Time(j.Plan.Made), j.Plan.Title)
+	s.Caution("the masters cannot tell each other what you decide: type the same command on all of them")
+	return j, party, s.Confirm(ctx, question)
+}
+
+func (o *ContinueOptions) runOffline(ctx context.Context, s *session.Session) error {
+	j, party, err := joinOffline(ctx, s, o.ID, forward, "Finish the restore without the store?")
+	if err != nil {
+		return err
+	}
+	if err := o.confirmLate(ctx, s, j, party); err != nil {
+		return err
+	}
+	again := hint.F("{%s %s}", onAnyMaster(s, forward.command), s.Retype("without", "gone"))
+	left, err := j.Runner.Local().Run(ctx, j.Plan, party, o.Late)
+	if err != nil {
+		return hintOffline(s, j.Plan, again, err)
+	}
+	if left != nil && left.Action != cluster.Backup {
+		return fail.Refused(fmt.Errorf("this master has no data yet: step %s needs the store", left.Name),
+			hint.F("when the store is back: %s; to give up, on every master: {%s --offline}",
+				onThisMaster(s, forward.command), onAnyMaster(s, backward.command)))
+	}
+	if err := planner.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
+		return err
+	}
+	b, err := cluster.BasisOf(j.Plan)
+	if err != nil {
+		return err
+	}
+	s.Note("this master is restored, but the cluster has NO BACKUP yet")
+	f := &Finished{Session: s, basis: b, status: new(plan.Status), options: o.Check}
+	if err := f.showChecklist(ctx, false); err != nil {
+		return err
+	}
+	return answerOffline(s, j.Plan.ID, party, again)
+}
+
+func (o RollbackOptions) runOffline(ctx context.Context, s *session.Session) error {
+	if len(o.Lost.Parties) > 0 || o.Lost.Reason != "" {
+		return s.Usage("--offline waits for no lost machine: it takes neither --without nor --force")
+	}
+	j, party, err := joinOffline(ctx, s, o.ID, backward, "Roll the restore back without the store?")
+	if err != nil {
+		return err
+	}
+	if err := j.Runner.Local().Rollback(ctx, j.Plan, party); err != nil {
+		return hintOffline(s, j.Plan, onAnyMaster(s, forward.command), err)
+	}
+	if err := planner.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
+		return err
+	}
+	s.Note("this master has its old state back")
+	return answerOffline(s, j.Plan.ID, party, onAnyMaster(s, backward.command))
+}
+
+// answerOffline says how the plan is ended in the store.
+func answerOffline(s *session.Session, id, party string, next hint.Text) error {
+	return s.Answer(map[string]string{"id": id, "party": party, "next": next.String()}, func(p *term.Page) {
+		p.Line("When the store is back, end the plan on every master: %s", next)
+	})
+}
+
+// A direction is one of the two ways out of a restore that is in progress.
+type direction struct {
+	command hint.Text
+	goal    plan.Phase
+	// settled is the phase in which other masters may have left the plan while this one has work to do.
+	settled plan.Phase
+}
+
+var (
+	forward  = direction{hint.F("{steward restore run}"), plan.Done, plan.Done}
+	backward = direction{hint.F("{steward restore rollback}"), plan.RolledBack, plan.RollingBack}
+)
+
+// onAnyMaster completes a command of the restore with what is the same on all masters.
+func onAnyMaster(s *session.Session, next hint.Text) hint.Text {
+	args := s.StoreArgs()
+	if findsLocal(s) {
+		args = s.Retype(session.Cluster.Flag)
+	}
+	return hint.F("{%s %s %s}", next, args, s.Retype(session.Etcd.Flag)).Elsewhere()
+}
+
+// findsLocal reports whether the commands of a restore find its store without a flag.
+func findsLocal(s *session.Session) bool { return isLocal(s) && s.Config.Path() == "" }
+
+// onThisMaster also adds how this machine reaches etcd. It adds neither identities nor pins: the plan has
+// them, and the identity's file may be gone.
+func onThisMaster(s *session.Session, next hint.Text) hint.Text {
+	access := s.Retype(session.Endpoints.Flag, session.CACert.Flag, session.Cert.Flag, session.Key.Flag)
+	if isLocal(s) {
+		access = append(access, s.Retype("state-dir")...)
+	}
+	if !strings.Contains(s.Value(session.User), ":") { // a password
+		access = append(access, s.Retype(session.User.Flag, session.PasswordFile.Flag)...)
+	}
+	return hint.F("{%s %s}", onAnyMaster(s, next), access)
+}
+
+// redirect replaces the commands in advice that resume a plan or roll it back, since steps do not know the
+// flags that these need. Commands that have such flags stay unchanged.
+func redirect(advice hint.Text, id string, to func(d direction, elsewhere bool) hint.Text) hint.Text {
+	return advice.Map(func(c hint.Command) hint.Command {
+		words := c.Words
+		if i := slices.Index(words, "--party"); i >= 0 {
+			words = words[:i]
+		}
+		is := func(t hint.Text) bool { return slices.Equal(words, t.Commands()[0].Words) }
+		switch {
+		case is(forward.command), is(hint.F("{steward plan run %s}", id)):
+			return to(forward, c.Elsewhere).Commands()[0]
+		case is(backward.command), is(hint.F("{steward plan rollback %s}", id)):
+			return to(backward, c.Elsewhere).Commands()[0]
+		}
+		return c
+	})
 }

@@ -42,7 +42,8 @@ func (j *job) probeLock(ctx context.Context) (Outcome, error) {
 	return Outcome{NoLock: err == nil && all.Store.CheckLock(ctx) != nil}, err
 }
 
-// A Rewind is a restore that a person has asked for. Unlike a [point.Point], it can be sent with empty fields.
+// A Rewind is a restore that a person has asked for. Unlike a [point.Point], it can be sent with empty
+// fields.
 type Rewind struct {
 	ID       object.SnapshotID `json:"id,omitempty"`
 	Revision object.Revision   `json:"revision,omitempty"`
@@ -57,7 +58,8 @@ type Rewind struct {
 
 func (r Rewind) point() restores.Point {
 	return restores.Point{
-		At: point.Point{ID: r.ID, Revision: r.Revision, Time: r.Time}, IsNamed: r.IsNamed, File: source.File{Name: r.File},
+		At: point.Point{ID: r.ID, Revision: r.Revision, Time: r.Time}, IsNamed: r.IsNamed,
+		File: source.File{Name: r.File},
 	}
 }
 

@@ -183,7 +183,8 @@ func (j *job) setUpDaemon(ctx context.Context) (out Outcome, err error) {
 	// Setup makes its flags permanent, so it inherits only those that lead to the store and to etcd.
 	inherited := session.Shared{Flags: session.Flags{Yes: true, StateDir: j.Base.Flags.StateDir}}
 	inherited.Line = j.Base.Shared().Line.Only(func(f session.Flag) bool {
-		return f.FindsStore() || slices.ContainsFunc(logins, func(of session.Setting) bool { return of.Flag == f.Name })
+		return f.FindsStore() ||
+			slices.ContainsFunc(logins, func(of session.Setting) bool { return of.Flag == f.Name })
 	})
 	flags := []session.Flag{session.Switch("join", o.Join), session.Switch("new-code", o.NewCode)}
 	err = j.setup(ctx, inherited, flags, func(ctx context.Context, s *session.Session) error {
@@ -257,8 +258,12 @@ func (j *job) revoke(ctx context.Context) error {
 	}
 	for _, pin := range lost {
 		o := backups.RevokeOptions{Host: pin.Host, Key: pin.Key.String(), JoinCode: &j.secrets.JoinCode}
-		err := j.take(ctx, call{backups.RevokeOperation, []string{o.Host, o.Key}, nil,
-			func(ctx context.Context, s *session.Session) error { return backups.Revoke(ctx, s, o) }})
+		err := j.take(ctx, call{
+			backups.RevokeOperation,
+			[]string{o.Host, o.Key},
+			nil,
+			func(ctx context.Context, s *session.Session) error { return backups.Revoke(ctx, s, o) },
+		})
 		if err != nil {
 			return err
 		}

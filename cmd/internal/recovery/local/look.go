@@ -216,7 +216,8 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 	stored := memberHere(f.Store.Members)
 	packaged := l.findPackaged(ctx)
 	hasNone := l.own == nil && answer == nil && len(l.machine.Missed) == 0
-	f.Blank = l.machine.Owner == nil && (hasNone || packaged != nil || restores.NodeOf(l.Session).IsKitUnfinished())
+	f.Blank = l.machine.Owner == nil &&
+		(hasNone || packaged != nil || restores.NodeOf(l.Session).IsKitUnfinished())
 	if f.Blank {
 		f.Packaged = packaged
 		l.findBlank(ctx, stored)

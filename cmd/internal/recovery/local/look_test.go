@@ -10,7 +10,8 @@ import (
 	"etcd-steward/integration/forge"
 )
 
-// TestSecretsLastOneRequest: they reach the configuration of its steps, and no child process or later request.
+// TestSecretsLastOneRequest: they reach the configuration of its steps, and no child process or later
+// request.
 func TestSecretsLastOneRequest(t *testing.T) {
 	before := os.Environ()
 	m := &Machine{Base: session.New(session.Env{Sources: config.Options{Root: t.TempDir()}})}

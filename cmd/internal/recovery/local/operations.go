@@ -30,6 +30,12 @@ type call struct {
 	run       func(context.Context, *session.Session) error
 }
 
+func callOf(op session.Operation, flags []session.Flag, run func(context.Context, *session.Session) error,
+	arguments ...string,
+) call {
+	return call{op, arguments, flags, run}
+}
+
 func (j *job) sessionOf(c call, inherited session.Shared) *session.Session {
 	s := j.Base.Step(c.Operation, inherited)
 	s.Line = s.Line.With(c.flags...)
@@ -74,7 +80,8 @@ func (j *job) dryRun(ctx context.Context, c call) error {
 // secrets for it, or begin with a stop of etcd, before which their checks would fail.
 func CanAsk(o recovery.Order) bool {
 	return !o.StopFirst && slices.Contains([]recovery.Action{
-		recovery.Rejoin, recovery.Remove, recovery.Readdress, recovery.FreeSpace, recovery.Disarm, recovery.Renew,
+		recovery.Rejoin, recovery.Remove, recovery.Readdress, recovery.FreeSpace, recovery.Disarm,
+		recovery.Renew,
 	}, o.Action)
 }
 
@@ -104,27 +111,27 @@ func (j *job) onCluster() call {
 	case recovery.Rejoin:
 		return j.rejoining()
 	case recovery.Remove:
-		return call{members.RemoveOperation, []string{m.ID}, nil, func(ctx context.Context, s *session.Session) error {
+		return callOf(members.RemoveOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return members.Remove(ctx, s, repair, m.ID)
-		}}
+		}, m.ID)
 	case recovery.MoveLeader:
-		return call{members.MoveLeaderOperation, []string{m.ID}, nil, func(ctx context.Context, s *session.Session) error {
+		return callOf(members.MoveLeaderOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return members.MoveLeader(ctx, s, m.ID)
-		}}
+		}, m.ID)
 	case recovery.FreeSpace:
-		return call{Operation: members.NospaceOperation, run: func(ctx context.Context, s *session.Session) error {
+		return callOf(members.NospaceOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return members.FreeSpace(ctx, s, members.NospaceOptions{})
-		}}
+		})
 	case recovery.Disarm:
-		return call{Operation: members.DisarmOperation, run: func(ctx context.Context, s *session.Session) error {
+		return callOf(members.DisarmOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return members.Disarm(ctx, s, members.DisarmOptions{})
-		}}
+		})
 	case recovery.Adopt:
-		return call{backups.TakeOperation, nil, []session.Flag{session.Switch("adopt", true)}, adopt}
+		return callOf(backups.TakeOperation, []session.Flag{session.Switch("adopt", true)}, adopt)
 	case recovery.Readdress:
-		return call{members.UpdateOperation, []string{m.Name, m.PeerURL}, nil, func(ctx context.Context, s *session.Session) error {
+		return callOf(members.UpdateOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return members.Update(ctx, s, repair, m.Name, membership.Address{PeerURLs: []string{m.PeerURL}})
-		}}
+		}, m.Name, m.PeerURL)
 	}
 	return call{run: func(context.Context, *session.Session) error {
 		return fmt.Errorf("this release has no step %q", j.Action)
@@ -143,26 +150,26 @@ func (j *job) rejoining() call {
 	m, o := j.Member, members.Options{SetAside: j.SetAside, Force: j.Reason, IsRepair: true}
 	flags := []session.Flag{session.Switch("set-aside", o.SetAside), session.Valued("force", o.Force)}
 	if m.ID == "" {
-		return call{members.AddOperation, []string{m.Name, m.PeerURL}, flags, func(ctx context.Context, s *session.Session) error {
+		return callOf(members.AddOperation, flags, func(ctx context.Context, s *session.Session) error {
 			return members.Add(ctx, s, o, membership.Newcomer{Name: m.Name, PeerURL: m.PeerURL})
-		}}
+		}, m.Name, m.PeerURL)
 	}
 	flags = append([]session.Flag{session.Valued("name", m.Name), session.Valued("peer-url", m.PeerURL)}, flags...)
-	return call{members.ReplaceOperation, []string{m.ID}, flags, func(ctx context.Context, s *session.Session) error {
+	return callOf(members.ReplaceOperation, flags, func(ctx context.Context, s *session.Session) error {
 		return members.Replace(ctx, s, o, membership.Replacement{Who: m.ID, Name: m.Name, PeerURL: m.PeerURL})
-	}}
+	}, m.ID)
 }
 
 // resumption continues a change of members: as its new member if the order names one.
 func (j *job) resumption() call {
 	if j.Member == (recovery.Member{}) {
-		return call{plans.RunOperation, []string{j.Plan}, nil, func(ctx context.Context, s *session.Session) error {
+		return callOf(plans.RunOperation, nil, func(ctx context.Context, s *session.Session) error {
 			return plans.Resume(ctx, s, j.Plan, members.Kind{})
-		}}
+		}, j.Plan)
 	}
-	return call{members.JoinOperation, []string{j.Plan}, nil, func(ctx context.Context, s *session.Session) error {
+	return callOf(members.JoinOperation, nil, func(ctx context.Context, s *session.Session) error {
 		return members.Join(ctx, s, j.Plan, plans.JoinOptions{Code: j.secrets.PlanCode}, members.Kind{})
-	}}
+	}, j.Plan)
 }
 
 func (j *job) renewal() call {
@@ -170,18 +177,18 @@ func (j *job) renewal() call {
 	o := certificates.RecoverOptions{Kubernetes: m.Kubelet != nil || len(m.Parts) > 0}
 	o.Leave = func(tasks string) { j.left = tasks }
 	flags := []session.Flag{session.Switch("kubernetes", o.Kubernetes)}
-	return call{certificates.RecoverOperation, nil, flags, func(ctx context.Context, s *session.Session) error {
+	return callOf(certificates.RecoverOperation, flags, func(ctx context.Context, s *session.Session) error {
 		return certificates.Recover(ctx, s, o)
-	}}
+	})
 }
 
 func (j *job) kit(o planner.KitOptions) call {
 	flags := []session.Flag{
 		session.Valued("ca-key", o.CAKeys...), session.Valued("map", o.Map...), session.Switch("others-stay", o.OthersStay),
 	}
-	return call{restores.KitOperation, nil, flags, func(ctx context.Context, s *session.Session) error {
+	return callOf(restores.KitOperation, flags, func(ctx context.Context, s *session.Session) error {
 		return restores.Kit(ctx, s, o)
-	}}
+	})
 }
 
 // kind lets a restore invite the other masters through this run, and keep what its aftermath needs.
@@ -211,12 +218,12 @@ func (j *job) keepTasks(ctx context.Context, done *restores.Finished, failure er
 
 func (j *job) continuation() call {
 	flags := []session.Flag{session.Valued("without", j.Gone...), session.Valued("ca-key", j.Kit.CAKeys...)}
-	return call{restores.ContinueOperation, nil, flags, func(ctx context.Context, s *session.Session) error {
+	return callOf(restores.ContinueOperation, flags, func(ctx context.Context, s *session.Session) error {
 		done, err := restores.Continue(ctx, s, restores.ContinueOptions{
 			Kind: j.kind(s), Late: j.Gone, Join: plans.JoinOptions{Code: j.secrets.PlanCode},
 		})
 		return j.keepTasks(ctx, done, err)
-	}}
+	})
 }
 
 // restoration plans a restore from the store, or from this machine's disk.
@@ -226,7 +233,8 @@ func (j *job) restoration() call {
 		to = j.Rewind
 	}
 	to.Gone = slices.Concat(to.Gone, j.Gone)
-	o := restores.PlanOptions{Point: to.point(), Cluster: planner.Options{Gone: to.Gone, Single: len(j.Members) == 1}}
+	o := restores.PlanOptions{Point: to.point()}
+	o.Cluster.Gone, o.Cluster.Single = to.Gone, len(j.Members) == 1
 	var listed []string
 	for _, m := range j.Members {
 		listed = append(listed, m.Name+"="+m.PeerURL)
@@ -238,15 +246,15 @@ func (j *job) restoration() call {
 		session.Valued("initial-cluster", o.Cluster.InitialCluster), session.Valued("ca-key", j.Kit.CAKeys...))
 	if j.Action == recovery.Survive {
 		flags = append(flags, session.Switch("plan", true), session.Valued("force", j.Reason), session.Valued("use", j.Use))
-		return call{restores.SurviveOperation, nil, flags, func(ctx context.Context, s *session.Session) error {
+		return callOf(restores.SurviveOperation, flags, func(ctx context.Context, s *session.Session) error {
 			o.Kind = j.kind(s)
 			done, err := restores.Survive(ctx, s,
 				restores.SurviveOptions{ByPlan: true, Plan: o, Force: j.Reason, Use: survivor.Side(j.Use)})
 			return j.keepTasks(ctx, done.Finished, err)
-		}}
+		})
 	}
 	flags = append(flags, session.Valued("timeline", j.Timeline))
-	return call{restores.PlanOperation, nil, flags, func(ctx context.Context, s *session.Session) (err error) {
+	return callOf(restores.PlanOperation, flags, func(ctx context.Context, s *session.Session) (err error) {
 		o.Kind = j.kind(s)
 		o.Kit.Map = to.Map
 		if j.Timeline != "" {
@@ -256,5 +264,5 @@ func (j *job) restoration() call {
 		}
 		done, err := restores.Plan(ctx, s, o)
 		return j.keepTasks(ctx, done, err)
-	}}
+	})
 }

@@ -173,7 +173,7 @@ func (m *member) build(ctx context.Context, isNewest bool, from origin) error {
 }
 
 // perform runs an operation as a step of this start, with its identities.
-func (m *member) perform(ctx context.Context, step *session.Session, operation func(context.Context) error) error {
+func (m *member) perform(ctx context.Context, step *session.Session, do func(context.Context) error) error {
 	s, err := m.session()
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (m *member) perform(ctx context.Context, step *session.Session, operation f
 	if step.Person.Identities, err = s.Identities(); err != nil {
 		return err
 	}
-	return step.Run(ctx, operation)
+	return step.Run(ctx, do)
 }
 
 // survive does what a person has asked for once. If that fails, the member goes on as it would have.
@@ -375,7 +375,8 @@ func (m *member) backUp(ctx context.Context) error {
 		if err == nil || server.TrustedCAFile == "" {
 			break
 		}
-		err = take(session.CACert.To(server.TrustedCAFile), session.Cert.To(pair.cert), session.Key.To(pair.key))
+		err = take(session.CACert.To(server.TrustedCAFile), session.Cert.To(pair.cert),
+			session.Key.To(pair.key))
 	}
 	return err
 }

@@ -21,7 +21,8 @@ import (
 func restoringWith(t *testing.T, e *etcd, run func(*session.Session, restores.DataDirOptions) error) *member {
 	return &member{
 		Session: session.New(session.Env{Sources: config.Options{Root: t.TempDir()}}), etcd: e,
-		restoreDir: func(_ context.Context, s *session.Session, o restores.DataDirOptions) (restore.Result, error) {
+		restoreDir: func(_ context.Context, s *session.Session, o restores.DataDirOptions,
+		) (restore.Result, error) {
 			return restore.Result{}, run(s, o)
 		},
 	}

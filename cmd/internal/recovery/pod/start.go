@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +24,8 @@ import (
 
 // Options say what a member may do if all members prove to be empty.
 type Options struct {
-	// MayFound begins an empty cluster, MayRestore restores the newest point, and Origin copies the cluster of
-	// another store.
+	// MayFound begins an empty cluster, MayRestore restores the newest point, and Origin copies the cluster
+	// of another store.
 	MayFound, MayRestore bool
 	Origin               string
 	// PassesFlags vouches that a wrapper of etcd passes its arguments on.
@@ -352,4 +354,34 @@ func (m *member) rehearseLoss(ctx context.Context) recovery.Choice {
 		return c
 	}
 	return refusal
+}
+
+// copySelf stands in for cp, which the image lacks. A rename replaces a copy that is running.
+func copySelf(c *session.Session, dir string) error {
+	own, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	from, err := os.Open(own)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }() // it was only read
+	path := filepath.Join(dir, "steward")
+	to, err := os.OpenFile(path+".part", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o755) //nolint:gosec // a program
+	if errors.Is(err, os.ErrNotExist) {
+		return fail.Hint(err, hint.Plain("mount a volume there, which etcd's container mounts too"))
+	}
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, from)
+	err = errors.Join(err, to.Sync(), to.Close())
+	if err == nil {
+		err = os.Rename(to.Name(), path)
+	}
+	if err == nil {
+		c.Note("copied to %s", path)
+	}
+	return err
 }

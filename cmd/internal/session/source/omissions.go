@@ -3,9 +3,11 @@ package source
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/point"
@@ -131,4 +133,94 @@ func (s Search) others(ctx context.Context, flags []string, wanted func(object.T
 		all = append(all, hint.F("imported files or older timelines: {steward backup list}"))
 	}
 	return all
+}
+
+// WarnOfBreaks says that a backup that has just been taken is not what a restore would use. An error means
+// that this is unknown. A copy that cannot be compared is only a warning: it must not fail a backup.
+func WarnOfBreaks(ctx context.Context, s *session.Session, r *repo.Repo) (warned bool, err error) {
+	inv, err := timeline.InventoryOfBackups(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	breaks := inv.History.Open()
+	if len(breaks) == 0 && len(s.Config.Stores().Spares()) > 0 {
+		if c := storesOf(s).contradicting(ctx, inv); c != nil {
+			breaks = append(breaks, c.comparison.Break)
+			breaks[0].Cause = c.cause()
+		}
+	}
+	switch why := inv.History.Unchecked(); {
+	case inv.Branched() && !inv.History.Established():
+		return false, errors.New("no manifest is readable and trusted")
+	case len(breaks) == 0 && why != "":
+		s.Alert("data may be lost: %s", why)
+		s.Note("if this cluster has the right data, repeat the command with --adopt")
+		return true, errors.New(why)
+	case len(breaks) == 0:
+		return false, nil
+	case breaks[0].Stray != "": // this backup is of the other cluster, which needs no decision
+		s.Alert("the etcd on %s has another history, and is not backed up: %s; see `%s`", breaks[0].Stray,
+			breaks[0].Cause, hint.F("{steward health}"))
+		return true, nil
+	}
+	s.Alert("the backups have a break in history: %s", breaks[0].Cause)
+	s.Note("  before the break: %s", breaks[0].Before)
+	for _, b := range breaks {
+		s.Note("  after the break: %s", b.After)
+	}
+	s.Note("if data were lost: %s", hint.F("{steward restore plan %s}", s.StoreArgs()))
+	s.Note("if this cluster has the right data, repeat the command with --adopt")
+	return true, nil
+}
+
+// passOverSafetyBackups keeps "newest" and times from meaning a backup of an undo. One can still be the
+// base of a revision that was named, or that the change log has recorded since.
+func (src *Source) passOverSafetyBackups(ctx context.Context) error {
+	at := src.Point
+	if at.Revision != 0 || at.ID != "" && at.ID != point.Newest {
+		return nil
+	}
+	passed := map[object.SnapshotID]bool{}
+	src.inventory.PassedOver = passed
+	var newest *point.Located
+	var selects []string // the newest backup of each role
+	named := map[point.UndoRole]bool{}
+	for {
+		l, unlocated := src.locate(ctx, src.Repo)
+		role := point.NoUndoRole
+		if unlocated == nil && !l.Rebuilt() {
+			var err error
+			role, err = point.UndoRoleOf(ctx, src.Repo, l.Snapshot)
+			if err != nil {
+				return err
+			}
+		}
+		if role == point.NoUndoRole {
+			return src.reportPassedOver(newest, l, unlocated, strings.Join(selects, ", and "))
+		}
+		passed[l.Snapshot.ID] = true
+		if newest == nil {
+			newest = l
+		}
+		if !named[role] {
+			named[role] = true
+			selects = slices.Insert(selects, 0, fmt.Sprintf("--id %s selects the state %s (revision %d)",
+				l.Snapshot.ID, roleWords[role], l.Revision))
+		}
+	}
+}
+
+var roleWords = map[point.UndoRole]string{point.BeforeUndo: "before an undo", point.AfterUndo: "after an undo"}
+
+// reportPassedOver gets the newest backup of an undo, if any, and the result of the search without them.
+func (src *Source) reportPassedOver(newest, instead *point.Located, unlocated error, selects string) error {
+	if newest == nil || instead != nil && instead.Revision == newest.Revision {
+		return nil
+	}
+	what := term.Counted(len(src.inventory.PassedOver), "backup", "backups") + " that an undo has taken"
+	if errors.Is(unlocated, point.ErrNone) {
+		return session.Wanting(selects, "the store has only %s", what)
+	}
+	src.session.Note("passing over %s; %s", what, selects)
+	return nil
 }

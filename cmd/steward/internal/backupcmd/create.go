@@ -144,7 +144,8 @@ func (o *createOptions) checkFlags(c *command.Call) error {
 }
 
 func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Call) (*object.Manifest, error) {
-	taken, err := backups.Take(ctx, s.Session, backups.TakeOptions{Local: o.local, Adopt: o.adopt, MustCheck: o.failOnBreak})
+	taken, err := backups.Take(ctx, s.Session,
+		backups.TakeOptions{Local: o.local, Adopt: o.adopt, MustCheck: o.failOnBreak})
 	o.afterBreak = taken.AfterBreak
 	return taken.Manifest, err
 }

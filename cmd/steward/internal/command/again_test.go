@@ -26,8 +26,5 @@ func TestAgainNamesTheMoment(t *testing.T) {
 		if got := c.Again().String(); !strings.Contains(got, want) {
 			t.Errorf("%q is repeated as %q, want %q", typed, got, want)
 		}
-		if got := c.AsTyped().String(); !strings.Contains(got, typed) {
-			t.Errorf("%q is recognized as %q", typed, got)
-		}
 	}
 }

@@ -1,12 +1,17 @@
 package command
 
 import (
+	"context"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
 
+	"etcd-steward/backup/changelog"
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/internal/fail"
@@ -209,4 +214,42 @@ type typedPoint struct {
 	time  time.Time
 	// timeFlag is that of flags, or --since.
 	timeFlag *string
+}
+
+// FileFlags returns --from-file and --skip-hash-check. A command with them also uses [Spool].
+func FileFlags(o *source.File) []*Flag {
+	return []*Flag{
+		String(&o.Name, "from-file", "snapshot, archive or data directory at this `PATH`"), SkipHashFlag(o),
+	}
+}
+
+// SkipHashFlag returns --skip-hash-check.
+func SkipHashFlag(o *source.File) *Flag {
+	return Rare(Bool(&o.SkipHashCheck, "skip-hash-check",
+		"accept a copied db file, or a snapshot that etcdutl has changed"))[0]
+}
+
+// ObjectFlags returns --etcd-prefix, --encryption-config and the flags of a file and of the standby.
+func ObjectFlags(o *source.Objects) []*Flag {
+	own := []*Flag{
+		String(&o.Prefix, "etcd-prefix", "the API server's --etcd-`PREFIX`").DefaultText("detected"),
+		String(&o.EncryptionConfig, "encryption-config", "`FILE` with an EncryptionConfiguration to try first").
+			MayBeEmpty(),
+	}
+	return append(FileFlags(&o.File), Rare(append(own, StandbyFlags(&o.Standby)...)...)...)
+}
+
+// Searching wraps a command that reads keys or objects of the change log. Its queries share one listing and
+// one download of each segment, use the indexes, and show their progress.
+func Searching(run func(context.Context, *Call) error) func(context.Context, *Call) error {
+	return func(ctx context.Context, s *Call) error {
+		dir, err := s.Silent().SpoolDir() // the search reports a directory that it cannot use
+		if err != nil || os.MkdirAll(dir, 0o700) != nil {
+			dir = foreign.TempDir()
+		}
+		ctx, cache := repo.WithSegmentCache(ctx, dir)
+		defer cache.Close()
+		cache.KeepListings()
+		return run(s.ShowProgress(changelog.AllowIndexes(ctx)), s)
+	}
 }

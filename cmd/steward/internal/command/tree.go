@@ -103,7 +103,8 @@ func (c *Call) Check() error {
 	if c.help != noHelp {
 		return nil
 	}
-	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.Line.Typed().Flags) == 0 || len(c.Arguments) > 0) {
+	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root &&
+		(len(c.Line.Typed().Flags) == 0 || len(c.Arguments) > 0) {
 		return fail.New(fail.Usage, fmt.Errorf("`%s` needs a command", c.spec.fullName()),
 			c.tree.adviceWithin(c.spec, c.spec.path))
 	}

@@ -56,9 +56,10 @@ docs/restore/keys.md explains it.`,
 				DefaultText("none"),
 			command.Bool(&o.overwrite, "overwrite", "also give existing keys their earlier values"),
 			command.Bool(&o.prune, "prune", "also delete the keys that the restore point lacks"),
-		}, o.point.Flags(), command.FileFlags(&o.file), command.Rare(append(command.StandbyFlags(&o.standby), o.hexFlag(),
-			command.Int64(&o.deletedUntil, "deleted-until", "with --deleted-at, also those deleted up to this `REVISION`").
-				DefaultText("none"))...)),
+		}, o.point.Flags(), command.FileFlags(&o.file),
+			command.Rare(append(command.StandbyFlags(&o.standby), o.hexFlag(),
+				command.Int64(&o.deletedUntil, "deleted-until", "with --deleted-at, also those deleted up to this `REVISION`").
+					DefaultText("none"))...)),
 		Uses:    command.Reading | command.Changing | command.Spool | command.State | command.DryRun,
 		Changes: session.ChangesSystem,
 		Run:     command.Searching(o.run),

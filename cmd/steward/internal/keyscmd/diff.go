@@ -110,7 +110,8 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Call, d *keys.Si
 	if o.live || o.toFile != "" {
 		q.Point = from
 	}
-	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s.Session, &o.standby, q, o.file.Name, second); err != nil {
+	d.Repo, d.Other, err = o.file.OpenSides(ctx, s.Session, &o.standby, q, o.file.Name, second)
+	if err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from)

@@ -326,7 +326,8 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Call, d *keys.Ob
 	if to != nil && to.file == "" { // an older copy must not stand in for the later side
 		q.Point = to.Point
 	}
-	if d.Repo, d.Other, err = o.objects.OpenRepos(ctx, s.Session, q, from.file, o.historyFile.Name); err != nil {
+	d.Repo, d.Other, err = o.objects.OpenRepos(ctx, s.Session, q, from.file, o.historyFile.Name)
+	if err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from.Point)

@@ -27,7 +27,8 @@ addition back, unless the new member has started. An empty machine is offered it
 		Uses:      changeGroups | command.Opening,
 		Preserves: true,
 		Run: func(ctx context.Context, s *command.Call) error {
-			return members.Add(ctx, s.Session, *o, membership.Newcomer{Name: s.Arg(0), PeerURL: s.Arg(1), Voter: voter})
+			return members.Add(ctx, s.Session, *o,
+				membership.Newcomer{Name: s.Arg(0), PeerURL: s.Arg(1), Voter: voter})
 		},
 	}
 }

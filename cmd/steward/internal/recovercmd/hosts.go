@@ -77,7 +77,8 @@ func (r *run) connect(ctx context.Context) error {
 	var lacking, older, newer []string
 	for _, name := range r.options.hosts {
 		if name == session.Hostname() && os.Geteuid() == 0 && platform.Linux {
-			r.masters = append(r.masters, &master{Worker: here, call: r.Session, name: name, close: func() {}})
+			r.masters = append(r.masters,
+				&master{Worker: here, call: r.Session, name: name, close: func() {}})
 			continue
 		}
 		h, err := remote.Dial(ctx, name, o)

@@ -269,9 +269,9 @@ func (r *run) preview(ctx context.Context, c recovery.Choice) error {
 // askFirst returns the error with which the operation of a step would refuse. If that cannot be asked before
 // something has changed, it says so.
 func (r *run) askFirst(ctx context.Context, c recovery.Choice) error {
-	isReady := len(c.Clears) == 0 && !slices.ContainsFunc(r.named(c.On), func(m *master) bool { return m.facts.Blank })
+	hasBlank := slices.ContainsFunc(r.named(c.On), func(m *master) bool { return m.facts.Blank })
 	switch {
-	case local.CanAsk(c.Order) && isReady:
+	case local.CanAsk(c.Order) && len(c.Clears) == 0 && !hasBlank:
 		return r.onAll(ctx, local.Step{Order: c.Order, Task: local.DryRun}, r.named(c.On))
 	case c.Action.Weight() >= recovery.Rejoin.Weight():
 		r.Note("not checked: the preconditions of this step, which it checks itself before its change")

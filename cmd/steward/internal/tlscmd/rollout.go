@@ -172,7 +172,8 @@ func (o *rolloutOptions) run(ctx context.Context, s *command.Call) error {
 	return o.joinRollout(ctx, s, all, id)
 }
 
-func (o *rolloutOptions) joinRollout(ctx context.Context, s *command.Call, all *plans.Plans, id string) error {
+func (o *rolloutOptions) joinRollout(ctx context.Context, s *command.Call, all *plans.Plans, id string,
+) error {
 	if all.Flags.DryRun {
 		p, err := all.Store.Load(ctx, id)
 		if err != nil {
@@ -282,4 +283,81 @@ func inviteToRollout(all *plans.Plans, r *plan.Runner, p *plan.Plan, own string)
 	}
 	slices.Sort(others)
 	return all.Invite(r, p, hint.F("on %s: %s", strings.Join(others, ", "), joinHint(p)))
+}
+
+func enableCommand() *command.Spec {
+	o := &rolloutOptions{name: rollout.Enable, observe: defaultObserve}
+	return &command.Spec{
+		Name: "enable", Args: "[PLAN]", Summary: "move a live cluster from plaintext or auto-TLS to mutual TLS",
+		Help: `Run it where the CA of "steward tls init" is. It prints one command for the other masters. Each
+member restarts three times, one at a time.`,
+		Details: `Members restart with TLS beside plaintext, with TLS between peers, and with mutual TLS only.
+API servers, stewardd and ETCDCTL_* lines are switched on the way. Other plaintext clients are named and
+waited for. With --safe, no member is ever half switched.
+
+Until plaintext is dropped, "steward plan rollback" undoes everything. After a crash, an error or Ctrl-C, the
+same command resumes. The exit code is 3 if a write of the canary has failed.`,
+		Examples: []string{"steward tls enable --identity key.txt"},
+		Flags: o.restartFlags(
+			command.Bool(&o.safe, "safe", "move peers to a second port for TLS"),
+			command.Int(&o.peerPort, "peer-port", "peer `PORT` of --safe").DefaultText("the next one"),
+			command.Bool(&o.unverified, "insecure-skip-tls-verify", "accept the self-signed certificates of --auto-tls")),
+		Uses:    rolloutGroups,
+		Changes: session.ChangesSystem, Infer: true,
+		Run: o.run,
+	}
+}
+
+func rotateCommand() *command.Spec {
+	return &command.Spec{
+		Name: "rotate", Summary: "replace the certificates or the CA of a live cluster",
+		Commands: []*command.Spec{rotateLeafCommand(), rotateCACommand()},
+	}
+}
+
+func sideFlag(side *string) *command.Flag {
+	return command.String(side, "only", "rotate one `SIDE`, peer or client, if each has its own CA")
+}
+
+func rotateLeafCommand() *command.Spec {
+	o := &rolloutOptions{name: rollout.RotateLeaf}
+	return &command.Spec{
+		Name: "leaf", Args: "[PLAN]", Summary: "replace the keys and certificates of all masters, without restarts",
+		Help: `Run it where the CA is. It prints one command for the other masters. If certificates have
+expired already, use "steward tls recover".`,
+		Details: `Each master creates its own keys, swaps them in, and checks them with new connections. After
+a crash, an error or Ctrl-C, the same command resumes. The exit code is 3 if a write of the canary has
+failed.`,
+		Examples: []string{
+			"steward tls rotate leaf --identity key.txt",
+			"steward tls rotate leaf --ca company-ca.pem --csr-dir requests",
+		},
+		Flags:   o.flags(sideFlag(&o.only)),
+		Uses:    rolloutGroups,
+		Changes: session.ChangesSystem, Infer: true,
+		Run: o.run,
+	}
+}
+
+func rotateCACommand() *command.Spec {
+	o := &rolloutOptions{name: rollout.RotateCA, observe: defaultObserve}
+	return &command.Spec{
+		Name: "ca", Args: "[PLAN]", Summary: "move all masters to a new CA",
+		Help: `Run it where the new CA is. It prints one command for the other masters. Each member restarts
+three times and each API server twice, one at a time.`,
+		Details: `All trust both CAs, then get new certificates, then distrust the old CA, whose key is not
+needed. Clients with their own files are listed, and need two confirmations that --yes does not give.
+
+Until the plan is done, "steward plan rollback" undoes it. After a crash, an error or Ctrl-C, the same command
+resumes. The exit code is 3 if a write of the canary has failed.`,
+		Examples: []string{
+			"steward tls init new-ca --recipient age1...",
+			"steward tls rotate ca --ca new-ca --identity key.txt",
+		},
+		Flags: o.restartFlags(sideFlag(&o.only),
+			command.String(&o.retire, "retire", "also distrust the CA in `FILE`, which issued no present certificate")),
+		Uses:    rolloutGroups,
+		Changes: session.ChangesSystem, Infer: true,
+		Run: o.run,
+	}
 }
