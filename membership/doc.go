@@ -14,7 +14,7 @@
 // # Actions
 //
 // Plans in stores refer to the names of actions, such as [ActionAddMember], so their values must not change.
-// A new step needs its name in actions.go, its action in membership/change, and a place in the plans that
+// A new step needs its name in plan.go, its action in membership/change, and a place in the plans that
 // have it.
 //
 // # One change at a time

@@ -16,13 +16,14 @@ import (
 var (
 	// printers write JSON for other programs.
 	printers = anyOf(
-		`^cmd/steward\b.*\.(?i:encodeAnswer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
-		`^cmd/internal/daemon\.statusJSON$`, `^cmd/steward/internal/kubecmd\.(Round|Result)$`,
+		`^cmd/(steward\b.*|internal/session)\.(?i:encodeAnswer|add|begin|end|objectWriter)$`,
+		`^cmd/stewardd\.printVersion$`,
+		`^cmd/internal/daemon\.statusJSON$`, `^cmd/internal/operation/reconcile\.(Round|Result)$`,
 	)
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
 		`^cmd/stewardd\.bootCommand$`, `^restore/drill\.Serve$`, `^cmd/internal/daemon/notify\.(Send|Child)$`,
-		`^membership/pki/certfile\.loadAsUser$`, `^cmd/steward/internal/recovercmd/remote\.`,
+		`^membership/pki/certfile\.loadAsUser$`, `^cmd/internal/recovery/remote\.`,
 		// Formats that etcd, Kubernetes and Teams define.
 		`^cmd/internal/daemon/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,

@@ -6,8 +6,8 @@ import (
 	"go/token"
 	"go/types"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -36,7 +36,7 @@ func TestPlainListings(t *testing.T) {
 // TestOneChooser: commands leave listing and choosing to package source and the inventory. Whoever composes
 // that anew forgets a break, a signer or a copy, and means another backup than the other commands.
 func TestOneChooser(t *testing.T) {
-	const commands = "cmd/steward/internal/"
+	commands := regexp.MustCompile(`^cmd/(?:steward/internal|internal/operation)/(.*)`)
 	listings := []string{
 		"Catalog", "JudgedCatalog", "FoldedCatalog", "BackupCatalog", "RecentCatalog", "ComparedCatalogs",
 		"UsableCatalog", "repo.OpenView", "timeline.ReadHistory",
@@ -46,16 +46,12 @@ func TestOneChooser(t *testing.T) {
 		"app/complete.go":            "offers all IDs",
 		"backupcmd/list_findings.go": "shows all backups",
 		"backupcmd/verify.go":        "checks every history of one store",
-		"command/infer.go":           "asks which etcd the backups are of",
-		"command/signing_key.go":     "asks whether there is any backup",
-		"recovery/plan.go":           "gets its point from restorecmd",
-		"setupcmd/history.go":        "judges the running cluster",
-		"setupcmd/retention.go":      "judges all backups",
-		"setupcmd/store.go":          "tests the right to list",
+		"enroll/retention.go":        "judges all backups",
+		"enroll/store.go":            "tests the right to list, and judges the running cluster",
 	}
 	for _, p := range packages(t) {
-		dir, isCommand := strings.CutPrefix(p.name(), commands)
-		if !isCommand {
+		dir := commands.FindStringSubmatch(p.name())
+		if dir == nil {
 			continue
 		}
 		for _, name := range p.GoFiles {
@@ -64,7 +60,7 @@ func TestOneChooser(t *testing.T) {
 				t.Fatal(err)
 			}
 			asks := calls(f, "source.Choose", "source.ChooseStore", "source.View")
-			if excepted[dir+"/"+name] == "" && (calls(f, listings...) || calls(f, uses...) && !asks) {
+			if excepted[dir[1]+"/"+name] == "" && (calls(f, listings...) || calls(f, uses...) && !asks) {
 				t.Errorf("%s/%s chooses a backup by itself: call source.Choose", p.name(), name)
 			}
 		}

@@ -25,5 +25,5 @@
 //
 // Masters and pods share three pure rules. [DataReading.State] says what state a data directory is in.
 // [DiskAgainstStore] says how it relates to the store, and [DataReplaces] whether a restore has replaced it.
-// cmd/steward/internal/examiner reads what these rules need.
+// cmd/internal/recovery/examiner reads what these rules need.
 package probe

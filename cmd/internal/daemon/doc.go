@@ -5,8 +5,8 @@
 // # When snapshots are taken
 //
 // A snapshot is due at each tick of its schedule, unless the store has a backup that was streamed since that
-// tick (snapshot_due.go). schedule_jobs.go lists this job and all others. schedule.go waits for a tick, takes
-// its lease, and retries. A pause postpones ticks (schedule_pause.go).
+// tick. schedule_jobs.go lists this job and all others, and has the pause that postpones ticks. schedule.go
+// waits for a tick, takes its lease, and retries.
 //
 // A snapshot is also taken when the change log needs one before the next tick: after a gap, damage or a lost
 // backup, for example (snapshot_on_demand.go). No pause postpones that.

@@ -257,4 +257,5 @@ func DiagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (
 	return log, err
 }
 
+// HasFindings reports whether a log was read, and shows any problem.
 func HasFindings(log doctor.Log) bool { return log.Report != nil && len(log.Found) > 0 }

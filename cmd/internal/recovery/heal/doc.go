@@ -1,3 +1,3 @@
-// Package heal is what `steward member heal` does, which is `steward recover` on a master without a person. Heal in
-// package recovery decides, and package local takes the steps.
+// Package heal is `steward member heal`: a recovery of one master without a person. Package recovery decides,
+// and package local takes the steps.
 package heal

@@ -131,7 +131,7 @@ func TestExportKeepsPoint(t *testing.T) {
 		"--id " + id:                             id,
 		"--id " + id + " --to-revision 2":        id + " --to-revision 2",
 		"--to-revision 2 --without-segment s":    "--to-revision 2 --without-segment s",
-		"--timeline t":                           "--to-revision newest --timeline t",
+		"--timeline 00000000000000a1-1":          "--to-revision newest --timeline 00000000000000a1-1",
 		"--to-time 2026-01-02T03:04:05Z":         "--to-time 2026-01-02T03:04:05Z",
 		"--to-revision 2 --identity /root/i.txt": "--to-revision 2",
 	} {

@@ -36,8 +36,10 @@ func NewTree(root *Spec, env session.Env) *Tree {
 }
 
 func (t *Tree) attach(s *Spec, path []string, shared []*Flag) {
-	s.path, s.Command = path, strings.Join(path, " ")
-	s.IsBare, s.NoEtcd, s.HasPlan = s.RunBare != nil, s.Uses&Etcd == 0, s.Uses&(Asking|DryRun) != 0
+	if s.Command == "" { // else the operation has other callers too, and says what it needs
+		s.Command, s.IsBare, s.NoEtcd = strings.Join(path, " "), s.RunBare != nil, s.Uses&Etcd == 0
+	}
+	s.path, s.HasPlan = path, s.Uses&(Asking|DryRun) != 0
 	s.accepted = slices.Clone(s.Flags)
 	if len(s.Commands) == 0 || s.Run != nil || s.RunBare != nil {
 		for _, f := range shared {
@@ -78,7 +80,7 @@ func (t *Tree) Parse(args ...string) (*Call, error) {
 	err = c.parseFlags(l.flags)
 	c.Flags.NoTimeout = c.Given(&c.Flags.Timeout) && c.Flags.Timeout == 0
 	if c.Flags.Output == "simple" { // etcdctl's default
-		c.Flags.Output = "table"
+		c.Give(&c.Flags.Output, "table")
 	}
 	return c, err
 }

@@ -40,7 +40,7 @@ func initCommand() *command.Spec {
 	o := new(initOptions)
 	return &command.Spec{
 		Name: "init", Args: "[DIR]", Summary: "create a CA for etcd, or adopt an existing one",
-		Help: `Writes ca.crt and ca.Key.age to DIR (default: ./etcd-ca), which must be new or empty.
+		Help: `Writes ca.crt and ca.key.age to DIR (default: ./etcd-ca), which must be new or empty.
 The key is encrypted to --recipient, or else to the recipients of the backups. Only --no-encryption writes it
 in plaintext. Keep DIR off the masters.`,
 		Details: `Other commands use an existing CA in place, with --ca. Here, --ca copies it to DIR and

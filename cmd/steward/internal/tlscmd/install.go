@@ -57,7 +57,7 @@ func (o *installOptions) run(ctx context.Context, c *command.Call) error {
 	if err := o.prepareAnswers(ctx, c, site); err != nil {
 		return err
 	}
-	a := installAnswer{ReplacedFiles: certificates.ReplacedFiles{site.Changes(), c.Flags.DryRun}}
+	a := installAnswer{Changes: site.Changes(), DryRun: c.Flags.DryRun}
 	if a.DryRun {
 		return c.Answer(a, a.PrintChanges)
 	}
@@ -159,6 +159,6 @@ func printInstallerTask(page *term.Page, missingKey string) {
 	page.Line("[ ] Before kubespray runs again, give it the key of etcd's CA. Otherwise it can")
 	page.Line("    make a new CA, which locks all clients out. For a CA of `steward tls init`:")
 	page.Line("      (set -C; umask 077")
-	page.Line("       age -d -i IDENTITY CA/ca.Key.age >%s)", term.ShellWord(missingKey))
+	page.Line("       age -d -i IDENTITY CA/ca.key.age >%s)", term.ShellWord(missingKey))
 	page.Line("[ ] Store the node kit after that: %s", hint.F("{steward backup kit}"))
 }
