@@ -58,6 +58,13 @@ func TestMachinesDryRun(t *testing.T) {
 	try(DryRunsWithoutEtcd, "")
 }
 
+// occupy lets another program listen at an address, until free is called.
+func occupy(t *testing.T, m *machines.Machine, address string) (free func()) {
+	t.Helper()
+	m.Must(t, "systemd-run", "--unit", "squatter", "--socket-property", "ListenStream="+address, "sleep", "inf")
+	return func() { m.Must(t, "systemctl", "stop", "squatter.socket") }
+}
+
 // TestDryRunRefusesLikeFirstStep adds a member on a machine that has one obstacle after another.
 func TestDryRunRefusesLikeFirstStep(t *testing.T) {
 	lab.System(t)
@@ -73,6 +80,9 @@ func TestDryRunRefusesLikeFirstStep(t *testing.T) {
 		}
 		return r
 	}
+	free := occupy(t, mem.Machine, "127.0.0.1:2379") // which it does not advertise
+	try(4, mem.Machine, "port in use", "--dry-run")
+	free()
 	mem.Must(t, "mkdir", "-p", mem.DataDir+"/member")
 	mem.WriteFile(t, mem.DataDir+"/member/precious", "", 0o600, "")
 	try(4, mem.Machine, "is not empty", "--dry-run")

@@ -30,6 +30,10 @@ func TestJourneyReplaceWithoutStore(t *testing.T) {
 		return lost.Run(t.Context(), "steward", "member", "replace", lost.MemberName, "--dry-run").Err()
 	})
 
+	free := occupy(t, lost.Machine, lost.IP+":2380")
+	mishaps{fleet: f}.says(f.run(4, lost.Machine, "member", "replace", lost.MemberName, "--dry-run"), "port in use")
+	free()
+
 	j := f.journey(2)
 	screen := manual.Shows(t, "health-member-down", j.types(alive[0].Machine, "steward health -o wide"))
 	screen = manual.Shows(t, "member-replace", j.types(lost.Machine, j.reads(screen, "steward member replace")))

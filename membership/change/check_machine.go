@@ -96,9 +96,23 @@ func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Worklo
 	if l.site.CheckData != nil {
 		found.add(l.site.CheckData(ctx))
 	}
+	if e != nil { // it also listens at addresses that it does not advertise
+		urls = slices.Concat(urls, e.URLs("listen-peer-urls"), e.URLs("listen-client-urls"))
+	}
+	var taken []string
 	for _, u := range urls {
-		if u != "" && (runs == nil && !willStop || !hasPortOf(l.etcd, u)) {
-			found.add(checkPort(ctx, u))
+		if !strings.HasPrefix(u, "http") || host.SharePort(taken, []string{u}) || runs != nil && hasPortOf(l.etcd, u) {
+			continue
+		}
+		err := checkPort(ctx, u)
+		if err != nil && willStop && hasPortOf(l.etcd, u) { // between two crashes, it has its ports
+			if l.checkIdle(ctx, l.etcd) != nil {
+				continue
+			}
+			err = checkPort(ctx, u)
+		}
+		if !found.passes(err) {
+			taken = append(taken, u)
 		}
 	}
 }

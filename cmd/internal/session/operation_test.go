@@ -49,7 +49,7 @@ func TestStepOpensItsStore(t *testing.T) {
 		_, err := step.Repository(ctx)
 		return err
 	})
-	if err == nil || !strings.Contains(err.Error(), dir) || step.ClusterName() != "events" || s.ClusterName() != "" {
+	if err != nil || step.Config.Store != dir || step.ClusterName() != "events" || s.ClusterName() != "" {
 		t.Errorf("got %v for %q, and the caller has %q", err, step.ClusterName(), s.ClusterName())
 	}
 }

@@ -16,7 +16,7 @@ import (
 func TestTwoDefragmentations(t *testing.T) {
 	var said bytes.Buffer
 	c := session.New(session.Env{Stderr: &said})
-	t.Setenv("STEWARD_CLUSTER", "main")
+	c.Set(session.Cluster, "main")
 	s := &Maintenance{Session: c.With(&config.Config{Store: "file://" + t.TempDir()})}
 	for range 2 { // the first one has released the lock
 		first, second := false, errors.New("never asked")

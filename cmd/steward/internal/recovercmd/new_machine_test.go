@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/internal/recovery/local"
 	"etcd-steward/cmd/internal/recovery/remote"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 )
 
@@ -41,8 +42,8 @@ func TestGoneMasterGetsNoCard(t *testing.T) {
 	staying, gone := &recordingWorker{}, &recordingWorker{}
 	unconfigured := recovery.Master{CardUnwritten: true}
 	r := &run{wishes: recovery.Wishes{Gone: []string{"m2"}}, masters: []*master{
-		{Worker: staying, name: "m1", facts: unconfigured},
-		{Worker: gone, name: "m2", facts: unconfigured},
+		{call: silent, Worker: staying, name: "m1", facts: unconfigured},
+		{call: silent, Worker: gone, name: "m2", facts: unconfigured},
 	}}
 	restore := recovery.Choice{Order: recovery.Order{Action: recovery.Restore}, On: []string{"m1"}}
 	if err := r.prepareMachines(t.Context(), restore); err != nil {
@@ -58,7 +59,7 @@ func TestLaterMasterGetsTheNewCode(t *testing.T) {
 	t.Parallel()
 	w, r := &recordingWorker{}, &run{}
 	r.report.JoinCode, r.secrets.joinCode = "new", "new"
-	m := &master{Worker: w, name: "m2"}
+	m := &master{call: silent, Worker: w, name: "m2"}
 	m.facts.Unfinished.DaemonDown = true
 	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "new" {
 		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
@@ -85,7 +86,7 @@ func TestRosterStoredAfterTheLook(t *testing.T) {
 	t.Parallel()
 	w, r := &lateWorker{}, &run{options: &options{}}
 	r.secrets.joinCode = "typed"
-	m := &master{Worker: w, name: "m2"}
+	m := &master{call: silent, Worker: w, name: "m2"}
 	m.facts.Unfinished.DaemonDown = true
 	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "typed" {
 		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
@@ -96,7 +97,7 @@ func TestRosterStoredAfterTheLook(t *testing.T) {
 func TestCodeLostEarly(t *testing.T) {
 	t.Parallel()
 	w, r := &recordingWorker{}, &run{options: &options{}, isCodeLost: true}
-	m := &master{Worker: w, name: "m2"}
+	m := &master{call: silent, Worker: w, name: "m2"}
 	m.facts.Unfinished.DaemonDown, m.facts.Unfinished.NeedsCode = true, true
 	for range 2 {
 		if err := r.startDaemons(t.Context(), []*master{m}); err != nil {
@@ -108,3 +109,6 @@ func TestCodeLostEarly(t *testing.T) {
 		t.Errorf("got %v, want %v", w.tasks, want)
 	}
 }
+
+// silent is the session of a master whose steps warn of nothing.
+var silent = session.New(session.Env{})

@@ -80,7 +80,7 @@ func (w *lookingWorker) Look(_ context.Context, secrets local.Secrets) (recovery
 
 func TestAzureSecretIsPassedOn(t *testing.T) {
 	w := &lookingWorker{}
-	m := &master{Worker: w, card: "card"}
+	m := &master{call: silent, Worker: w, card: "card"}
 	r := runOverSSH()
 	r.Sources.AzureSecret, r.masters = "secret", []*master{m}
 	forge.Must(r.look(t.Context()))
