@@ -62,7 +62,7 @@ func TestMachinesDryRun(t *testing.T) {
 func occupy(t *testing.T, m *machines.Machine, address string) (free func()) {
 	t.Helper()
 	m.Must(t, "systemd-run", "--unit", "squatter", "--socket-property", "ListenStream="+address, "sleep", "inf")
-	return func() { m.Must(t, "systemctl", "stop", "squatter.socket") }
+	return func() { m.Must(t, "systemctl", "stop", "squatter.*") } // a connection starts the service
 }
 
 // TestDryRunRefusesLikeFirstStep adds a member on a machine that has one obstacle after another.
