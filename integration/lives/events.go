@@ -272,11 +272,26 @@ func (p *player) harmObject(e Event) {
 	p.forgetBreaks()
 }
 
+// firstUnstored returns the revision from which a recorder would write to another store. If it is behind,
+// that includes its report of a gap.
+func (p *player) firstUnstored() int64 {
+	var stored int64
+	for _, key := range p.objects("segment") {
+		if last := harmOf(key).to; last <= p.live.Revision {
+			stored = max(stored, last)
+		}
+	}
+	if stored == 0 {
+		return p.live.Revision
+	}
+	return min(stored+1, p.live.Revision)
+}
+
 func (p *player) swapStore(e Event) {
 	switch {
 	case e.Verb == "lose-store":
+		p.unmountedAt = p.firstUnstored()
 		p.site.Unmount()
-		p.unmountedAt = p.live.Revision
 	case p.unmounted:
 		p.site.Remount()
 		// What went into the mount point is lost.
