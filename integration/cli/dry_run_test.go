@@ -56,13 +56,23 @@ func TestMachinesDryRun(t *testing.T) {
 	m.Install(t, expired.Key, m.Files.Client.Key)
 	m.Must(t, "chmod", "600", m.Files.Client.Key)
 	try(DryRunsWithoutEtcd, "")
+
+	// A plan stores the snapshot as a backup, which needs recipients.
+	m.Must(t, "sed", "-i", "/^encryption:/d", "/etc/steward/steward.yaml")
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		wantShell(t, m.Machine, 4, "no encryption recipients", "steward restore survivor --plan --force test "+flag)
+	}
 }
 
 // occupy lets another program listen at an address, until free is called.
 func occupy(t *testing.T, m *machines.Machine, address string) (free func()) {
 	t.Helper()
-	m.Must(t, "systemd-run", "--unit", "squatter", "--socket-property", "ListenStream="+address, "sleep", "inf")
-	return func() { m.Must(t, "systemctl", "stop", "squatter.*") } // a connection starts the service
+	unit := "squatter-" + address
+	m.Must(t, "systemd-run", "--unit", unit, "--socket-property", "ListenStream="+address, "sleep", "inf")
+	return func() { // in this order, since each connection starts the service
+		m.Must(t, "systemctl", "stop", unit+".socket")
+		m.Must(t, "systemctl", "stop", unit+".s*")
+	}
 }
 
 // TestDryRunRefusesLikeFirstStep adds a member on a machine that has one obstacle after another.

@@ -32,6 +32,8 @@ func TestJourneyReplaceWithoutStore(t *testing.T) {
 
 	free := occupy(t, lost.Machine, lost.IP+":2380")
 	mishaps{fleet: f}.says(f.run(4, lost.Machine, "member", "replace", lost.MemberName, "--dry-run"), "port in use")
+	// --wiped overrules the diagnosis, but not the step's own check.
+	wantShell(t, lost.Machine, 4, "port in use: another process listens", "steward recover --dry-run --wiped etcd3")
 	free()
 
 	j := f.journey(2)

@@ -44,13 +44,18 @@ func (l *local) futureFiles() (*host.Workload, certfile.Layout, error) {
 	if err != nil && !errors.Is(err, control.ErrNoPKI) {
 		return nil, certfile.Layout{}, err
 	}
-	layout, err := certfile.Find(l.Machine, w.etcd, l.Daemon)
+	layout, err := l.layoutOf(w.etcd)
+	return w.etcd, layout, err
+}
+
+func (l *local) layoutOf(e *host.Workload) (certfile.Layout, error) {
+	layout, err := certfile.Find(l.Machine, e, l.Daemon)
 	admin := conf.KubeadmCerts(conf.KubeadmCertDir).Admin
 	if _, found := layout.Of(certfile.Admin); !found && layout.Trusted(certfile.Server) == admin.CA {
 		layout.Pairs = append(layout.Pairs, // steward and kubeadm expect it
 			certfile.Pair{Roles: []certfile.Role{certfile.Admin}, Cert: admin.Cert, Key: admin.Key})
 	}
-	return w.etcd, layout, err
+	return layout, err
 }
 
 // requestCertificates stages a key for each certificate that does not exist.

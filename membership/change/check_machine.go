@@ -50,13 +50,15 @@ func (l *local) checkMachine(ctx context.Context) error {
 	}
 	var found problems
 	w, err := l.wanted(l.basis, "", l.etcd)
-	awaitsCertificates := l.isDryRun && l.getsCertificates()
+	awaitsCertificates := l.isDryRun && w.etcd != nil && l.getsCertificates(w.etcd)
 	complete := !awaitsCertificates && found.passes(err)
 	e, clientURL := w.etcd, w.settings["advertise-client-urls"] // as it will be
-	l.checkVacant(ctx, &found, e, peerURL, clientURL)
+	l.checkVacant(ctx, &found, e)
 	if e == nil {
+		l.checkPorts(ctx, &found, []string{peerURL, clientURL})
 		return found.err()
 	}
+	l.checkPorts(ctx, &found, slices.Concat(e.URLs("listen-peer-urls"), e.URLs("listen-client-urls")))
 	found.add(l.checkProgram(ctx, w), l.checkKubelet(ctx, e), l.checkDisk(ctx, e))
 	if awaitsCertificates {
 		l.Say("not checked: the connections to the other members, which need the new certificates")
@@ -71,24 +73,23 @@ func (l *local) checkMachine(ctx context.Context) error {
 	return found.err()
 }
 
-// getsCertificates reports whether the steps before the check would issue any.
-func (l *local) getsCertificates() bool {
+// getsCertificates reports whether the steps before the check would issue any for an etcd.
+func (l *local) getsCertificates(e *host.Workload) bool {
 	_, signs := l.Plan.Step(membership.ActionRequestCertificates)
-	_, layout, err := l.futureFiles()
+	layout, err := l.layoutOf(e)
 	isMissing := func(p certfile.Pair) bool { return !l.Machine.Tree().Exists(p.Cert) }
 	return signs && err == nil && slices.ContainsFunc(layout.Pairs, isMissing)
 }
 
 // checkVacant wants no process and no data in the way of an etcd, which is nil if it cannot be set up.
-func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Workload, urls ...string) {
+func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Workload) {
 	stray := l.isStray(l.etcd, l.basis)
-	runs := l.checkIdle(ctx, l.etcd)
 	_, stopsFirst := l.Plan.Step(membership.ActionStopReplaced)
 	willStop := l.isDryRun && stopsFirst && isMember(l.etcd, l.basis.Removed())
 	if stray {
 		found.add(l.mayStopStray(ctx))
 	} else if !willStop {
-		found.add(runs)
+		found.add(l.checkIdle(ctx, l.etcd))
 	}
 	if e != nil && (!stray || e.Value("data-dir") != l.etcd.Value("data-dir")) {
 		found.add(l.checkData(e, l.basis))
@@ -96,20 +97,21 @@ func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Worklo
 	if l.site.CheckData != nil {
 		found.add(l.site.CheckData(ctx))
 	}
-	if e != nil { // it also listens at addresses that it does not advertise
-		urls = slices.Concat(urls, e.URLs("listen-peer-urls"), e.URLs("listen-client-urls"))
-	}
+}
+
+// checkPorts wants the port of each URL free, but for this machine's etcd, which checkVacant judges.
+func (l *local) checkPorts(ctx context.Context, found *problems, urls []string) {
 	var taken []string
 	for _, u := range urls {
-		if !strings.HasPrefix(u, "http") || host.SharePort(taken, []string{u}) || runs != nil && hasPortOf(l.etcd, u) {
+		if !strings.HasPrefix(u, "http") || host.SharePort(taken, []string{u}) {
 			continue
 		}
 		err := checkPort(ctx, u)
-		if err != nil && willStop && hasPortOf(l.etcd, u) { // between two crashes, it has its ports
+		if err != nil && l.etcd != nil && hasPortOf(l.etcd, u) {
 			if l.checkIdle(ctx, l.etcd) != nil {
 				continue
 			}
-			err = checkPort(ctx, u)
+			err = checkPort(ctx, u) // an etcd that keeps crashing may have had it a moment ago
 		}
 		if !found.passes(err) {
 			taken = append(taken, u)
@@ -192,7 +194,7 @@ func checkPort(ctx context.Context, raw string) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", u.Host)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fail.Refused(fmt.Errorf("port in use: another process listens at %s", u.Host),
-			hint.F("find it ({ss -ltnp}), stop it, and run the same command again"))
+			hint.F("find it ({ss -ltnp}); unless it is a member of the cluster, stop it and run the same command again"))
 	} else if err != nil {
 		return fmt.Errorf("listen at %s: %w", u.Host, err)
 	}

@@ -34,8 +34,6 @@ type nospaceAnswer struct {
 	Result   *maintain.Freed   `json:"result,omitempty"`
 }
 
-var withoutBackup = hint.Plain("--no-backup proceeds without")
-
 // FreeSpace compacts and defragments a full etcd, and disarms its alarm.
 func FreeSpace(ctx context.Context, s *session.Session, o NospaceOptions) error {
 	u, err := NewMaintenance(ctx, s, o.Force)
@@ -60,7 +58,7 @@ func FreeSpace(ctx context.Context, s *session.Session, o NospaceOptions) error 
 	}
 	withBackup := s.Config.Store != "" && !o.NoBackup
 	if _, err := s.Config.Recipients(); err != nil && withBackup && plan.Needed {
-		return WithHint(err, withoutBackup)
+		return err
 	}
 	if plan.Needed {
 		out.Prefixes = u.Etcd.Prefixes(ctx, u.View)
@@ -82,7 +80,8 @@ func FreeSpace(ctx context.Context, s *session.Session, o NospaceOptions) error 
 		if withBackup {
 			s.Note("taking a backup before anything is removed")
 			if out.Backup, err = s.BackupNow(ctx, s.Note); err != nil {
-				return WithHint(fmt.Errorf("back up before removing anything: %w", err), withoutBackup)
+				return WithHint(fmt.Errorf("back up before removing anything: %w", err),
+					hint.Plain("--no-backup proceeds without"))
 			}
 		}
 	}

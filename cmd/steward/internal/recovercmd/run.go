@@ -273,7 +273,7 @@ func (r *run) askFirst(ctx context.Context, c recovery.Choice) error {
 	switch {
 	case local.CanAsk(c.Order) && len(c.Clears) == 0 && !hasBlank:
 		return r.onAll(ctx, local.Step{Order: c.Order, Task: local.DryRun}, r.named(c.On))
-	case c.Action.Weight() >= recovery.Rejoin.Weight():
+	case c.Action.Weight() > 0:
 		r.Note("not checked: the preconditions of this step, which it checks itself before its change")
 	}
 	return nil
