@@ -188,6 +188,9 @@ func TestPlansKeepQuorum(t *testing.T) {
 	lab.System(t)
 	accepted, refused := map[string]int{}, 0
 	everyShape(func(s shape) {
+		if s.members > 6 && !lab.Soaking() { // half of all shapes
+			return
+		}
 		for _, force := range []string{"", "because the test says so"} {
 			// TestHints has the hints
 			o := Origin{View: s.view(), Host: "here", Force: force, terse: s.members > 4}

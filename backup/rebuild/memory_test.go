@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -76,6 +77,7 @@ func TestMemory(t *testing.T) {
 
 // heapPeak measures the heap until the returned function is called, which returns the peak.
 func heapPeak() func() uint64 {
+	percent := debug.SetGCPercent(100) // as users have it, unlike the tiers
 	runtime.GC()
 	var most uint64
 	stop := make(chan struct{})
@@ -92,5 +94,5 @@ func heapPeak() func() uint64 {
 			}
 		}
 	})
-	return func() uint64 { close(stop); wg.Wait(); return most }
+	return func() uint64 { close(stop); wg.Wait(); debug.SetGCPercent(percent); return most }
 }

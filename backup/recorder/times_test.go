@@ -243,7 +243,7 @@ func (h *timedHistory) check(r *repo.Repo, whole period, excused []period) {
 // cluster had within a second of it, or is refused. Only the time of a fault is refused.
 func TestTimesNeedEvidence(t *testing.T) {
 	seed := lab.Seed(t)
-	for round := range uint64(12) {
+	for round := range lab.Rounds(12) {
 		synctest.Test(t, func(t *testing.T) {
 			h := &timedHistory{
 				timedCluster: newTimedCluster(t, func(m *timedMember) memberServer { return m }),

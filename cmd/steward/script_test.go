@@ -159,7 +159,7 @@ func prepare(e *testscript.Env, env map[string]string) error {
 	}
 	// With the race detector, each of the 600 commands would sleep for a second before it exits.
 	e.Setenv("GORACE", "atexit_sleep_ms=0")
-	e.Vars = append(e.Vars, lab.Threads())
+	e.Vars = append(e.Vars, lab.Threads(), lab.Collections())
 	e.Setenv("ETCDCTL_COMMAND_TIMEOUT", "1m") // of etcdctl itself
 	for _, dir := range []string{"store", "cache", "home"} {
 		if err := os.Mkdir(filepath.Join(e.WorkDir, dir), 0o700); err != nil {

@@ -47,7 +47,7 @@ func TestRecoverSuccessor(t *testing.T) {
 	t.Parallel()
 	for i, s := range successions {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			if i >= 2 {
+			if i > 0 {
 				lab.Soak(t)
 			}
 			t.Parallel()

@@ -21,7 +21,7 @@ const notifyFile, pingFile = "/etc/steward/credentials/notify-urls", "/etc/stewa
 
 // TestSuccessorsNotify replaces all three masters, each on another route, and gets a message from each.
 func TestSuccessorsNotify(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	const secret = "s3cr3t-hook"
 	d := newDesk(t, 3, machines.EtcdOptions{})

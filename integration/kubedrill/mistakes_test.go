@@ -49,6 +49,9 @@ var mistakes = []mistake{
 	{name: "finalizer", edit: true, typed: []string{dropFinalizer}},
 }
 
+// combined are the slow mistakes that only join or vary others.
+var combined = []string{"history", "teardown", "everything"}
+
 // TestMistakes has one property: after a mistake and its printed undo, either the app is as it was, or the
 // command has failed and named every difference. Then the printed way on must lead back, too.
 func TestMistakes(t *testing.T) {
@@ -66,6 +69,9 @@ func TestMistakes(t *testing.T) {
 	shift := random.IntN(len(strategies))
 	for round := range rounds {
 		for i, m := range mistakes {
+			if slices.Contains(combined, m.name) && !lab.Soaking() {
+				continue
+			}
 			strategy, byName := strategies[(shift+round+i)%len(strategies)], random.IntN(2) == 0
 			if m.name == "claim" { // deleting the pod is itself what advances a rollout
 				strategy = ""

@@ -89,7 +89,7 @@ func (r *rig) run(name string, test func(t *testing.T, r *rig)) bool {
 func (r *rig) environment() []string {
 	return []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + r.dir, "TMPDIR=" + r.dir, "STEWARD_CONFIG=" + r.config,
-		"KUBECONFIG=" + r.Kubeconfig, lab.Threads(),
+		"KUBECONFIG=" + r.Kubeconfig, lab.Threads(), lab.Collections(),
 	}
 }
 

@@ -50,8 +50,10 @@ func (t *task) spawn(p *pod, c container, output *os.File) error {
 	cmd := exec.Command(self, append(args, c.Args...)...)
 	cmd.Dir = c.WorkingDir
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-	if n := os.Getenv("GOMAXPROCS"); n != "" { // as in the lab's images
-		cmd.Env = append(cmd.Env, "GOMAXPROCS="+n)
+	for _, name := range []string{"GOMAXPROCS", "GOGC"} { // as in the lab's images
+		if value := os.Getenv(name); value != "" {
+			cmd.Env = append(cmd.Env, name+"="+value)
+		}
 	}
 	for _, e := range c.Env {
 		cmd.Env = append(cmd.Env, e.Name+"="+e.Value)

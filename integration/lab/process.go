@@ -67,6 +67,9 @@ func Start(t T, name string, cmd *exec.Cmd) *Process {
 // Threads returns the tier's GOMAXPROCS, for a child that does not inherit the environment.
 func Threads() string { return "GOMAXPROCS=" + os.Getenv("GOMAXPROCS") }
 
+// Collections returns the tier's GOGC, likewise.
+func Collections() string { return "GOGC=" + os.Getenv("GOGC") }
+
 // PID is the child's process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 

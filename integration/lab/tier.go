@@ -45,6 +45,15 @@ func SoakVersions() []string {
 	return []string{"3.6"}
 }
 
+// Rounds returns how many of a property's n random cases to draw. The race detector needs only a few to see
+// each goroutine at work, and another tier draws them all.
+func Rounds(n uint64) uint64 {
+	if Racing {
+		return max(2, n/10)
+	}
+	return n
+}
+
 // Soak leaves a test or subtest to `make soak`.
 func Soak(t T) {
 	t.Helper()

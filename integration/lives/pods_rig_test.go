@@ -103,7 +103,7 @@ func newStatefulSet(t *testing.T, layout podLayout, random *rand.Rand) *stateful
 	s3 := lab.StartS3(t, lab.S3Options{Host: s.wires.address(testHost), PlainHTTP: true})
 	s.env = []string{
 		"AWS_ACCESS_KEY_ID=" + s3.Access, "AWS_SECRET_ACCESS_KEY=" + s3.Secret, "AWS_EC2_METADATA_DISABLED=true",
-		"HOME=" + s.dir, "PATH=" + os.Getenv("PATH"), lab.Threads(),
+		"HOME=" + s.dir, "PATH=" + os.Getenv("PATH"), lab.Threads(), lab.Collections(),
 	}
 	scheme := "http"
 	if s.tls {

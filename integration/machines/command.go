@@ -131,7 +131,7 @@ func (m *Machine) command(args []string) (*exec.Cmd, error) {
 	enter := []string{
 		"-t", strconv.Itoa(leader), "-a", "env", "-i", "-C", "/",
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root",
-		lab.Threads(), "STEWARD_SYSTEM=1", // for tests that run themselves on the machine
+		lab.Threads(), lab.Collections(), "STEWARD_SYSTEM=1", // for tests that run themselves on the machine
 		"LANG=C.UTF-8",
 	}
 	cmd := exec.Command("nsenter", append(enter, args...)...)

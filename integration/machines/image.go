@@ -90,7 +90,9 @@ func writeImage(w io.Writer, image string, programs []imageProgram) error {
 	layer := addBlob("layer.v1.tar", files.Bytes())
 	config := addBlob("config.v1+json", document{
 		"architecture": runtime.GOARCH, "os": "linux",
-		"config": document{"Entrypoint": []string{command}, "Env": []string{"PATH=/bin", lab.Threads()}},
+		"config": document{
+			"Entrypoint": []string{command}, "Env": []string{"PATH=/bin", lab.Threads(), lab.Collections()},
+		},
 		"rootfs": document{"type": "layers", "diff_ids": []any{layer["digest"]}},
 	}.encode())
 	top := addBlob("manifest.v1+json",

@@ -100,7 +100,7 @@ func (m *Machine) installSystem(base string) error {
 	files := map[string]string{
 		"/etc/machine-id": hex.EncodeToString(id) + "\n", "/etc/hostname": m.Name + "\n", "/etc/hosts": hosts,
 		"/etc/resolv.conf":                      "",
-		"/etc/systemd/system.conf.d/lab.conf":   "[Manager]\nDefaultEnvironment=" + lab.Threads() + "\n",
+		"/etc/systemd/system.conf.d/lab.conf":   "[Manager]\nDefaultEnvironment=" + lab.Threads() + " " + lab.Collections() + "\n",
 		"/etc/systemd/journald.conf.d/lab.conf": "[Journal]\nStorage=persistent\nSystemMaxUse=64M\nRateLimitIntervalSec=0\n",
 	}
 	for name, text := range files {

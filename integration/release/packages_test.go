@@ -24,7 +24,12 @@ func TestPackages(t *testing.T) {
 	for name, check := range map[string]func(*testing.T, string){
 		"again": packAgain, "sbom": checkSBOM, "deb": liveWithDeb, "rpm": liveWithRPM,
 	} {
-		t.Run(name, func(t *testing.T) { check(t, dir) })
+		t.Run(name, func(t *testing.T) {
+			if name == "again" {
+				lab.Soak(t)
+			}
+			check(t, dir)
+		})
 	}
 }
 

@@ -26,6 +26,9 @@ type tier struct {
 // with further threads each spends a third of its time looking for work. The tests themselves keep theirs.
 const oneThread = "GOMAXPROCS=1"
 
+// fewCollections trades memory for a fifth of the time of a short command.
+const fewCollections = "GOGC=400"
+
 const soakTimeout = 4 * time.Hour
 
 // A testList has, for the directory of a package, some of its test functions. None stands for all.
@@ -75,28 +78,29 @@ func everyTest(testFunction) bool { return true }
 // tiers returns all tiers. Every test function is in exactly one of the first three, where it may skip
 // itself.
 func tiers() []tier {
+	plainEnv := []string{oneThread, fewCollections}
 	// By default, the race detector sleeps for a second at each exit.
 	raceEnv := []string{"GORACE=atexit_sleep_ms=0", oneThread}
 	return []tier{
 		{
 			name: "main", includes: mainTests.includes,
-			build: plainBuild, env: []string{oneThread}, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
+			build: plainBuild, env: plainEnv, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
 		},
 		{
 			name:     "guards",
 			includes: func(f testFunction) bool { return guardTests.includes(f) && !mainTests.includes(f) },
-			build:    plainBuild, env: []string{oneThread},
+			build:    plainBuild, env: plainEnv,
 			jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
 		},
 		{
 			name:     "extended",
 			includes: func(f testFunction) bool { return !mainTests.includes(f) && !guardTests.includes(f) },
-			build:    plainBuild, env: []string{oneThread},
+			build:    plainBuild, env: plainEnv,
 			jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
 		},
 		{
 			name: "system", includes: func(f testFunction) bool { return f.marked },
-			build: plainBuild, env: []string{"STEWARD_SYSTEM=1", oneThread},
+			build: plainBuild, env: []string{"STEWARD_SYSTEM=1", oneThread, fewCollections},
 			jobSize: 1, jobsPerCPU: 3, timeout: 20 * time.Minute,
 		},
 		{
@@ -105,7 +109,7 @@ func tiers() []tier {
 		},
 		{
 			name: "portable", includes: portableTests.includes, subtests: laptopScripts,
-			build: portableBuild, env: []string{oneThread},
+			build: portableBuild, env: plainEnv,
 			jobSize: 8, jobsPerCPU: 3, timeout: 10 * time.Minute,
 		},
 		{

@@ -196,7 +196,9 @@ func forEveryKill(t *testing.T, newPlace func(*testing.T) *place, verb string, l
 	n := 0
 	for host, all := range points(t, verb, lines) {
 		for _, point := range all {
-			n++
+			if n++; lab.Racing && n%4 != 0 { // make test-extended kills at every point
+				continue
+			}
 			t.Run(host+" "+point, func(t *testing.T) {
 				t.Parallel()
 				f(t, newPlace(t), host, point)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"etcd-steward/integration/lab"
 )
 
 // seeded is a source of chance that can be repeated: STEWARD_SEED.
@@ -116,6 +118,9 @@ func TestAcceptedPlans(t *testing.T) {
 
 // Every way in which parties can take turns: explored for chance plans, with a rollback at every point.
 func TestEveryInterleaving(t *testing.T) {
+	if lab.Racing {
+		t.Skip("it has one goroutine: run by `make test-extended`")
+	}
 	rng := seeded(t)
 	var total explored
 	for plans := 0; plans < 80; {

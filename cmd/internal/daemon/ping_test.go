@@ -18,6 +18,7 @@ import (
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/plan"
 )
 
@@ -166,7 +167,7 @@ func (p *pinger) live(d time.Duration, conditions ...string) int64 {
 // TestPingsFollowConditions draws daemons and what they find. Pings come every two minutes, or not at all.
 func TestPingsFollowConditions(t *testing.T) {
 	names := slices.Sorted(maps.Keys(pingConditions))
-	for seed := range uint64(300) {
+	for seed := range lab.Rounds(300) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 96))
 			p := startPinger(t, random.IntN(2) == 0, random.IntN(4) > 0)

@@ -20,6 +20,7 @@ import (
 	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	restore "etcd-steward/restore/cluster"
@@ -127,7 +128,7 @@ func TestPlannedOutages(t *testing.T) {
 		health.NoAnswer, health.QuorumLost, health.NoLeader, health.SplitBrain, health.ClusterChanged,
 		health.HistoryBreak, "record-lag", jobFailing,
 	}
-	for seed := range uint64(40) {
+	for seed := range lab.Rounds(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random, c := rand.New(rand.NewPCG(seed, 96)), newOnCall(t)
 			kind, sent := kinds[random.IntN(len(kinds))], ""

@@ -33,7 +33,7 @@ type trial struct {
 func TestVerdictsOfEtcd(t *testing.T) {
 	lab.System(t)
 	lab.SkipShort(t)
-	seed, want := lab.Seed(t), 500
+	seed, want := lab.Seed(t), 250
 	if lab.Soaking() {
 		want = 3000
 	}
