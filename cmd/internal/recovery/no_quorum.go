@@ -69,26 +69,35 @@ func (s *scene) regainQuorum() Choice {
 	return s.takeBest(disks, voters)
 }
 
-// stoppedRivals returns one history for each cluster that nothing has replaced.
+// stoppedRivals returns one history for each cluster that nothing has replaced, or only the disk that a person
+// has named. If there are several, the store does not stand for a disk of its cluster that has more.
 func (s *scene) stoppedRivals() (all []rival) {
 	if s.store.Revision > 0 {
 		all = append(all, rival{})
 	}
-	clusters := []string{"", s.store.Cluster}
-	sorted := byProgress(s.masters)
-	for i := range sorted {
-		d := sorted[i].Disk
-		isReplaced := s.isReplaced(d) && s.Use != sorted[i].Self.Label()
-		isEmpty := d.Revision == firstRevision && len(all) > 0
-		if d.State != NoData && !isReplaced && !isEmpty && !slices.Contains(clusters, d.Cluster) {
-			all = append(all, rival{master: &sorted[i]})
+	var beyondStore []rival
+	clusters := []string{s.store.Cluster}
+	for _, m := range byProgress(s.masters) {
+		d := m.Disk
+		switch {
+		case d.State == NoData, d.Cluster == "", d.Revision == firstRevision && len(all) > 0:
+		case s.Use != "" && s.Use == m.Self.Label():
+			return []rival{{master: &m}}
+		case s.isReplaced(d):
+		case !slices.Contains(clusters, d.Cluster):
+			all = append(all, rival{master: &m})
 			clusters = append(clusters, d.Cluster)
+		case d.Cluster == s.store.Cluster && beyondStore == nil && (d.Reach > s.store.Revision || d.Reach == 0):
+			beyondStore = []rival{{master: &m}}
 		}
 	}
-	if len(all) == 0 {
+	switch len(all) {
+	case 0:
 		return []rival{{}}
+	case 1:
+		return all
 	}
-	return all
+	return append(all, beyondStore...)
 }
 
 // regain returns how the quorum can come back without a restore, or why that is not yet ruled out.

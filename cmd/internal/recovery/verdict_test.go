@@ -228,3 +228,43 @@ func TestUnreadPlanRefuses(t *testing.T) {
 		t.Errorf("got %s: %s", got.Action, got.Found)
 	}
 }
+
+// TestStoppedHistories draws stopped members of up to three clusters. The question offers the writes that the
+// store lacks, and the name of any member settles it: an answer may be from before its etcd was stopped.
+func TestStoppedHistories(t *testing.T) {
+	t.Parallel()
+	seed, asked := lab.Seed(t), 0
+	for i := range uint64(1000) {
+		random := rand.New(rand.NewPCG(seed, i))
+		w := newWorld(stopped, stopped, stopped)
+		newest := w.stored
+		for _, n := range w.nodes {
+			n.cluster = []string{ours, "00000000000000cc", "00000000000000dd"}[random.IntN(3)]
+			if n.revision = w.stored - 2 + random.Int64N(5); n.cluster == ours {
+				newest = max(newest, n.revision)
+			}
+		}
+		masters := w.look("m1", "m2", "m3")
+		question := Choose(masters, Wishes{})
+		if question.Action != AskHistory {
+			continue
+		}
+		asked++
+		hasNewest := func(h History) bool {
+			return h.Use != UseStore && w.node(h.Use).cluster == ours && w.node(h.Use).revision == newest
+		}
+		if newest > w.stored && !slices.ContainsFunc(question.Histories, hasNewest) {
+			t.Fatalf("%s: revision %d is not among %+v", w, newest, question.Histories)
+		}
+		for _, n := range w.nodes {
+			c := Choose(masters, Wishes{Use: n.name})
+			isOfOther := func(host string) bool { return w.node(host).cluster != n.cluster }
+			if len(c.On) == 0 || slices.ContainsFunc(c.On, isOfOther) {
+				t.Fatalf("%s: --use %s leads to %s on %v: %s", w, n.name, c.Action, c.On, c.Found)
+			}
+		}
+	}
+	if asked < 500 {
+		t.Errorf("only %d worlds have several histories", asked)
+	}
+}
