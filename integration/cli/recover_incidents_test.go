@@ -83,6 +83,7 @@ func (d *desk) startAsNew(m *machines.Member) {
 
 func (d *desk) wipeOne(_ *rand.Rand, odd *machines.Member) string {
 	others := d.othersThan(odd)
+	d.trust(others...) // after a restore it gets another cluster ID, and runs on a disk that cannot be read
 	d.loseData(odd)
 	d.startAsNew(odd)
 	d.c.WaitHealthy(d.t, others...)
