@@ -69,8 +69,8 @@ func (s *scene) regainQuorum() Choice {
 	return s.takeBest(disks, voters)
 }
 
-// stoppedRivals returns one history for each cluster that nothing has replaced, or only the disk that a person
-// has named. If there are several, the store does not stand for a disk of its cluster that has more.
+// stoppedRivals returns one history for each cluster that nothing has replaced, or only the disk that a
+// person has named. If there are several, the store does not stand for a disk of its cluster with more.
 func (s *scene) stoppedRivals() (all []rival) {
 	if s.store.Revision > 0 {
 		all = append(all, rival{})
