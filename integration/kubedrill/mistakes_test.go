@@ -50,7 +50,7 @@ var mistakes = []mistake{
 }
 
 // combined are the slow mistakes that only join or vary others.
-var combined = []string{"history", "teardown", "everything"}
+var combined = []string{"history", "teardown", "volumes", "reinstall", "everything"}
 
 // TestMistakes has one property: after a mistake and its printed undo, either the app is as it was, or the
 // command has failed and named every difference. Then the printed way on must lead back, too.

@@ -49,7 +49,8 @@ var (
 	waitingTests  = parseList(waitingText)
 	portableTests = testList{"cmd/steward": {"TestNeedsLinux", "TestScripts"}}
 	raceTests     = testList{
-		"backup/coord": nil, "backup/envelope": nil, "backup/recorder": nil, "backup/store": nil,
+		"backup/coord": nil, "backup/envelope": nil, "backup/recorder": nil,
+		"backup/store":        {"TestFile", "TestS3Multipart", "TestStalledServer", "TestStoreDies", "TestStoreComesBack"},
 		"cmd/internal/daemon": nil, "cmd/internal/daemon/notify": nil, "internal/plan": nil, "internal/probe": nil,
 	}
 )

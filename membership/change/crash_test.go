@@ -290,7 +290,7 @@ func (r *removal) back([]string) { r.want(r.ClientOf(r.t, 0), "m0", "m1", "m2") 
 // TestCrashRemove: a removal is killed everywhere, and comes to its end; and before the member is removed it
 // is rolled back from each point, which leaves three.
 func TestCrashRemove(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	slow(t)
 	t.Parallel()
 	r := newRemoval(t)

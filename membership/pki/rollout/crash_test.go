@@ -98,7 +98,7 @@ func TestEnableKilled(t *testing.T) {
 }
 
 func TestRotateKilled(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	old, next := newCA("etcd-ca"), newCA("etcd-ca") // of one name
 	m := newMasters(t, shape{version: "3.7", client: old, peer: old})
