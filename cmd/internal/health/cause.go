@@ -23,6 +23,12 @@ const (
 	causeNoQuorum   Cause = "no quorum"
 )
 
+// IsDiagnosis reports whether health has found why etcd fails. The other causes only group symptoms, or come
+// from this machine's examination.
+func (c Cause) IsDiagnosis() bool {
+	return slices.Contains([]Cause{CauseExpired, CauseSplitBrain, causeSurplus, causeForced, causeCutOff}, c)
+}
+
 // unite gives one cause and its remedy to the findings that have it already, and to those of some kinds.
 // Their own advice would treat a symptom, and could contradict the remedy.
 func (j *judge) unite(cause Cause, next hint.Text, symptoms ...Kind) {

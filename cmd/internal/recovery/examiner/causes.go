@@ -246,7 +246,7 @@ func addCauses(in *health.Input, f recovery.Master, lead *host.Cause) {
 	here := &in.Examined
 	// For a split brain or expired certificates, health has compared more than one machine can show.
 	isExplained := slices.ContainsFunc(f.Findings, func(found health.Finding) bool {
-		return found.Cause != "" && found.Cause != health.CauseObstacle && !found.Kind.OfBackups()
+		return found.Cause.IsDiagnosis() && !found.Kind.OfBackups()
 	})
 	here.Member = f.Self.Label()
 	isKnown := lead == nil || lead.ID == host.ForcesNew || isExplained || in.Obstacle.Is(*lead)

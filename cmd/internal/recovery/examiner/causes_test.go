@@ -1,11 +1,14 @@
 package examiner
 
 import (
+	"errors"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
@@ -65,5 +68,20 @@ func TestDoctorNamesManifest(t *testing.T) {
 		if (len(got) == 0) != (x.want == "") || (len(got) > 0 && !strings.Contains(got[0].Means, x.want)) {
 			t.Errorf("only %s: got %+v, want %q", name, got, x.want)
 		}
+	}
+}
+
+// TestCauseLeadsOutage: health groups the symptoms of an outage, which must not pass for its explanation.
+func TestCauseLeadsOutage(t *testing.T) {
+	t.Parallel()
+	silent := probe.Answer{Endpoint: "https://127.0.0.1:2379", Err: errors.New("connection refused")}
+	in := health.Input{Now: time.Now(), View: &probe.View{Answers: []probe.Answer{silent}}}
+	lead := &host.Cause{Kind: host.OfSurroundings, Text: "etcd was killed: out of memory"}
+	addCauses(&in, recovery.Observe(in, health.Judge(in)), lead)
+	found := health.Judge(in)
+	isLead := func(f health.Finding) bool { return f.Text == lead.Text && f.Severity == health.Critical }
+	isApart := func(f health.Finding) bool { return f.Severity > health.Info && f.Cause != health.CauseObstacle }
+	if !slices.ContainsFunc(found, isLead) || slices.ContainsFunc(found, isApart) {
+		t.Errorf("the cause does not explain the outage: %+v", found)
 	}
 }
