@@ -79,6 +79,7 @@ func (s *scene) stoppedRivals() (all []rival) {
 	clusters := []string{s.store.Cluster}
 	for _, m := range byProgress(s.masters) {
 		d := m.Disk
+		mayGoFurther := d.Reach > s.store.Revision || d.Reach == 0
 		switch {
 		case d.State == NoData, d.Cluster == "", d.Revision == firstRevision && len(all) > 0:
 		case s.Use != "" && s.Use == m.Self.Label():
@@ -87,7 +88,7 @@ func (s *scene) stoppedRivals() (all []rival) {
 		case !slices.Contains(clusters, d.Cluster):
 			all = append(all, rival{master: &m})
 			clusters = append(clusters, d.Cluster)
-		case d.Cluster == s.store.Cluster && beyondStore == nil && (d.Reach > s.store.Revision || d.Reach == 0):
+		case d.Cluster == s.store.Cluster && beyondStore == nil && mayGoFurther:
 			beyondStore = []rival{{master: &m}}
 		}
 	}

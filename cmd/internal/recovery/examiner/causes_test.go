@@ -80,7 +80,9 @@ func TestCauseLeadsOutage(t *testing.T) {
 	addCauses(&in, recovery.Observe(in, health.Judge(in)), lead)
 	found := health.Judge(in)
 	isLead := func(f health.Finding) bool { return f.Text == lead.Text && f.Severity == health.Critical }
-	isApart := func(f health.Finding) bool { return f.Severity > health.Info && f.Cause != health.CauseObstacle }
+	isApart := func(f health.Finding) bool {
+		return f.Severity > health.Info && f.Cause != health.CauseObstacle
+	}
 	if !slices.ContainsFunc(found, isLead) || slices.ContainsFunc(found, isApart) {
 		t.Errorf("the cause does not explain the outage: %+v", found)
 	}
