@@ -31,7 +31,7 @@ type succession struct {
 	password, noCAKey    bool
 }
 
-// successions have every pair of values. CI plays the first two.
+// successions have every pair of values. CI plays the first.
 var successions = []succession{
 	{newAddress: true, newName: true, etcd: runsEmpty, tls: true},
 	{etcd: runsEmpty, allLost: true, noLock: true},

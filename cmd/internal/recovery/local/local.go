@@ -70,7 +70,7 @@ type Step struct {
 	KitOf string `json:"kit_of,omitempty"`
 	// Leave is a task that follows from the step. The master keeps the task until [HandOver].
 	Leave string `json:"leave,omitempty"`
-	// Replaces tells [Enroll] which host's signing key is lost, unless a node kit names that host.
+	// Replaces, or else Member, tells [Enroll] whose signing key is lost, unless a node kit names that host.
 	// [Revoke] needs it too, and whether a present master has the same name.
 	Replaces    string `json:"replaces,omitempty"`
 	IsNameInUse bool   `json:"name_in_use,omitempty"`

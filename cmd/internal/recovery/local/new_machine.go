@@ -122,18 +122,20 @@ func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
 	return out, err
 }
 
-// lostHost returns "" unless the roster has that host. A member's name need not be its host's, and a machine
-// that is added replaces nobody.
+// lostHost returns "" unless the roster has that host, or one with the name of the member. A member's name
+// need not be its host's, and a machine that is added replaces nobody.
 func (j *job) lostHost(ctx context.Context) string {
 	if host := planner.KitHost(j.Base.StateDir()); host != "" {
 		return host
 	}
 	// Before setup, the machine has no S3 keys of its own. Without a roster, the task names no host.
 	pins, _ := j.using(Secrets{Keys: j.secrets.DaemonKeys}).rosterHosts(ctx)
-	if !slices.ContainsFunc(pins, func(pin trust.Pin) bool { return pin.Host == j.Replaces }) {
-		return ""
+	for _, name := range []string{j.Replaces, j.Member.Name} {
+		if slices.ContainsFunc(pins, func(pin trust.Pin) bool { return pin.Host == name }) {
+			return name
+		}
 	}
-	return j.Replaces
+	return ""
 }
 
 func (m *Machine) rosterHosts(ctx context.Context) ([]trust.Pin, error) {

@@ -141,6 +141,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	step := task(t)
 	if m.facts.Unfinished.NeedsCode {
 		step.Replaces = cmp.Or(r.wishes.Move.Old, m.name)
+		step.Member.Name = cmp.Or(r.wishes.Move.Old, m.facts.Self.Name)
 	}
 	out, err := m.Do(ctx, step, secrets, ignorePlan)
 	r.report.leave(out.Left)
