@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/timeline"
+	"etcd-steward/internal/probe"
 )
 
 const (
@@ -65,6 +66,18 @@ func (m *member) observe(ctx context.Context, past timeline.Past, watched object
 	facts, err := m.revisionFacts(ctx, last)
 	now.Facts = append(now.Facts, facts...)
 	return now, err
+}
+
+// Compare applies [timeline.Compare] to a running member.
+func Compare(ctx context.Context, access probe.Access, a *probe.Answer, past timeline.Past,
+) (timeline.Verdict, error) {
+	m, err := dial(ctx, access, a)
+	if err != nil {
+		return timeline.Verdict{}, err
+	}
+	defer m.close()
+	now, err := m.observe(ctx, past, 0)
+	return timeline.Compare(past, now), err
 }
 
 // countKeys returns the number of keys at a revision; uncounted after an error or a compaction.

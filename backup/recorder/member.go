@@ -99,7 +99,7 @@ func (r *Recorder) connect(ctx context.Context) (*member, error) {
 		return cmp.Compare(cluster.StateOf(a.MemberID), cluster.StateOf(b.MemberID))
 	})
 	for _, a := range voters {
-		m, dialErr := r.dial(ctx, a)
+		m, dialErr := dial(ctx, r.o.Cluster.Access, a)
 		if dialErr == nil {
 			m.voters = voters
 			m.survey = *v
@@ -111,16 +111,16 @@ func (r *Recorder) connect(ctx context.Context) (*member, error) {
 }
 
 // dial connects to one member and asks it, through a quorum, for the cluster's revision.
-func (r *Recorder) dial(ctx context.Context, a *probe.Answer) (*member, error) {
+func dial(ctx context.Context, access probe.Access, a *probe.Answer) (*member, error) {
 	cli, err := clientv3.New(clientv3.Config{
-		Endpoints: []string{a.Endpoint}, TLS: r.o.Cluster.Credentials().TLS, Username: r.o.Cluster.Username,
-		Password:    r.o.Cluster.Password,
+		Endpoints: []string{a.Endpoint}, TLS: access.Credentials().TLS, Username: access.Username,
+		Password:    access.Password,
 		DialTimeout: askTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		Logger: zap.NewNop(), Context: context.WithoutCancel(ctx),
 		DialOptions: append([]grpc.DialOption{
 			grpc.WithNoProxy(), grpc.WithInitialWindowSize(streamWindow),
 			grpc.WithInitialConnWindowSize(connWindow), grpc.WithContextDialer(DialBatching),
-		}, r.o.Cluster.DialOptions...),
+		}, access.DialOptions...),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", a.Endpoint, err)

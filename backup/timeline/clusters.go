@@ -49,7 +49,9 @@ type StoredCluster struct {
 	Since     time.Time `json:"since,omitzero"`
 	IsTrusted bool      `json:"trusted,omitempty"`
 	// RestoredTo is the first revision of a restore that has no backup yet. That may be a rehearsal.
-	RestoredTo int64 `json:"restored_to,omitempty"`
+	// Restored is the time of its latest record.
+	RestoredTo int64     `json:"restored_to,omitempty"`
+	Restored   time.Time `json:"restored,omitzero"`
 }
 
 // Clusters has all that a verdict depends on, as plain values that a master can send to another. The current
@@ -75,6 +77,15 @@ func (all Clusters) Judge(d ClusterData) ClusterVerdict {
 		return ClusterVerdict{Relation: RelationOther, Successor: own.Successor}
 	}
 	return ClusterVerdict{Relation: cmp.Or(own.Relation, RelationOther), Successor: own.Successor}
+}
+
+// Replaces reports whether the record of a restore has put one cluster in the place of some data. Unlike
+// [RelationReplaced], that needs no backup yet, so the caller must know that the restored cluster runs.
+func (all Clusters) Replaces(restored, d ClusterData) bool {
+	record, own := all.Of(restored.Cluster), all.Of(d.Cluster)
+	hasGoneOn := d.Written.After(record.Restored) && d.Revision > own.Revision
+	isStored := own.RestoredTo == 0 && all.Judge(d).Relation == RelationContinues
+	return record.RestoredTo > 0 && restored.Revision >= record.RestoredTo && isStored && !hasGoneOn
 }
 
 // Of returns the zero value for a cluster that the store knows nothing of.
@@ -117,7 +128,7 @@ func (h *History) Clusters() Clusters {
 		id := r.Cluster.String()
 		add(StoredCluster{ID: id})
 		i := slices.IndexFunc(all, func(s StoredCluster) bool { return s.ID == id })
-		all[i].RestoredTo = int64(r.Revision)
+		all[i].RestoredTo, all[i].Restored = int64(r.Revision), h.restoredAt(r.Cluster)
 	}
 	return all
 }

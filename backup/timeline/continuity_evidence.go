@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"path"
 	"slices"
 
@@ -160,23 +161,35 @@ func (h *History) segmentFacts(ctx context.Context, t object.Timeline, since *ob
 	if since != nil {
 		from, id = since.Database.Revision, since.ID
 	}
-	after, listed := object.SegmentKey(t, max(0, from-straddle), 0, id, false), 0
-	for info, err := range h.repo.Store().List(ctx, path.Dir(path.Dir(after))+"/", after) {
-		listed++
-		if err != nil || listed > listedMax {
+	for s, err := range h.segmentsSince(ctx, t, from, id) {
+		if err != nil {
 			return facts, err
 		}
-		s, err := object.ParseSegmentKey(info.Key)
-		if err != nil || s.Last < from || s.Last > object.RevisionMax {
-			continue
-		}
-		s.Modified = info.Modified
-		named := SegmentFacts(s)
-		if len(named) > 0 && h.IsEvidence(h.repo.JudgeSegment(s)) {
-			facts = append(facts, named...)
-		}
+		facts = append(facts, SegmentFacts(s)...)
 	}
 	return facts, nil
+}
+
+// segmentsSince lists the segments that are evidence, from the revision and the day of a snapshot on.
+func (h *History) segmentsSince(ctx context.Context, t object.Timeline, from object.Revision,
+	id object.SnapshotID,
+) iter.Seq2[object.Segment, error] {
+	return func(yield func(object.Segment, error) bool) {
+		after, listed := object.SegmentKey(t, max(0, from-straddle), 0, id, false), 0
+		for info, err := range h.repo.Store().List(ctx, path.Dir(path.Dir(after))+"/", after) {
+			if err != nil {
+				yield(object.Segment{}, err)
+				return
+			}
+			s, err := object.ParseSegmentKey(info.Key)
+			s.Modified = info.Modified
+			counts := err == nil && s.Last >= from && s.Last <= object.RevisionMax &&
+				h.IsEvidence(h.repo.JudgeSegment(s))
+			if listed++; listed > listedMax || counts && !yield(s, nil) {
+				return
+			}
+		}
+	}
 }
 
 // IsEvidence reports whether an object with this signature can contradict a running cluster. Where masters

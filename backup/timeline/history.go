@@ -92,6 +92,8 @@ type History struct {
 	lines    []*line // of live clusters, oldest first
 	imports  []*line
 	restores []restoreNote
+	// outdated says why the records of some clusters no longer admit them.
+	outdated map[object.ClusterID]string
 	stray    *strayNote
 	compared comparedNote
 	split    *membersNote         // see noteSplit

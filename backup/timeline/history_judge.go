@@ -70,7 +70,7 @@ func (h *History) place(l *line, all []*line) {
 	if l.hasOnlyImports() { // they were the default when a break began
 		return
 	}
-	l.restore = h.restoreOf(l.side.Timeline, l.firstRevision(), l.began)
+	l.restore = h.restoreOf(l)
 	if r := l.restore; r != nil && l.accepted == nil {
 		// A file, such as a salvage, may lack what the earlier backups have.
 		isFile := r.from.Cut == 0 || find(h.imports, r.from) != nil || object.IsArchive(r.from)
@@ -120,9 +120,13 @@ func (l *line) firstRevision() object.Revision {
 	return l.first.Database.Revision
 }
 
-// restoreOf returns the restore that explains a timeline which began at a revision (0: unknown). A restore
+// restoreOf returns the restore that explains a line, whose first revision is 0 if it is unknown. A restore
 // explains one timeline: a restored cluster can lose its data like any other.
-func (h *History) restoreOf(t object.Timeline, rev object.Revision, began time.Time) *restoreNote {
+func (h *History) restoreOf(l *line) *restoreNote {
+	if h.isOutdated(l) {
+		return nil
+	}
+	t, rev, began := l.side.Timeline, l.firstRevision(), l.began
 	before := h.newestOf(t.Cluster)
 	for _, r := range h.restores {
 		switch {
@@ -150,7 +154,7 @@ func (h *History) causeOf(l *line) string {
 	if l.first != nil {
 		c.Members = l.first.Source.Members
 	}
-	if why := h.main.contradictedBy(c); why != "" {
+	if why := cmp.Or(h.outdated[c.ID], h.main.contradictedBy(c)); why != "" {
 		return why
 	}
 	if why := h.main.mark.Ended; why != "" && !strings.HasPrefix(why, ContinuedAs) {

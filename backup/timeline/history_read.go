@@ -32,7 +32,9 @@ type line struct {
 
 	// received is when the store got the first backup, by its own clock.
 	received time.Time
-	// logged is the end of the change log, if readFirstWrites has listed it.
+	backups  []repo.Entry
+	// logged is the end of the change log, if the catalog or readFirstWrites has shown it. A mark lags by up
+	// to a minute.
 	logged object.Revision
 	// confirmed is its last snapshot that a member without a quorum has not sent; "" if there is none.
 	confirmed object.SnapshotID
@@ -69,6 +71,13 @@ func ReadHistory(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, 
 		return nil, fmt.Errorf("read the audit log: %w", err)
 	}
 	if accepted {
+		h.judge()
+	}
+	isOutdated, err := h.findOutdated(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the changes that follow a restore: %w", err)
+	}
+	if isOutdated {
 		h.judge()
 	}
 	if err := h.readFirstWrites(ctx); err != nil {
@@ -118,13 +127,19 @@ func (h *History) read(ctx context.Context, c *repo.Catalog) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+	for _, s := range slices.Backward(c.Segments) {
+		l := find(all, s.Timeline)
+		if l != nil && s.Last > max(l.side.Revision, l.logged) && h.IsEvidence(h.repo.JudgeSegment(s)) {
+			l.logged = s.Last
+		}
+	}
 	h.order(all)
 	return nil
 }
 
 func (h *History) readLine(ctx context.Context, t object.Timeline, backups []repo.Entry, marked bool,
 ) (l *line, err error) {
-	l = &line{side: Side{Timeline: t}}
+	l = &line{side: Side{Timeline: t}, backups: backups}
 	if l.first, l.began, err = h.firstCounting(ctx, backups); err != nil {
 		return nil, err
 	}

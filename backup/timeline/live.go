@@ -149,7 +149,8 @@ func (h *History) Compare(c Cluster) (Break, bool) {
 		own = h.main
 	}
 	b := Break{
-		Cause:  cmp.Or(h.Returned(own.side.Timeline), own.contradictedBy(c), h.beganAnew(c)),
+		Cause: cmp.Or(h.outdated[c.ID], h.Returned(own.side.Timeline), own.contradictedBy(c), h.beganAnew(c),
+			Compare(Past{Highest: own.logged}, Present{Revision: c.Revision}).Contradiction()),
 		Before: h.main.side,
 		After:  Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
 	}
@@ -178,7 +179,7 @@ func (h *History) expects(c Cluster) bool {
 	if own := h.newestOf(c.ID); own != nil {
 		next.Cut = own.side.Timeline.Cut + 1
 	}
-	return h.restoreOf(next, c.Revision, h.now) != nil
+	return h.restoreOf(&line{side: Side{Timeline: next, Revision: c.Revision}, began: h.now}) != nil
 }
 
 // Cause returns why a cluster is not the established history, whether or not that is stored; "" if it may be.

@@ -335,9 +335,9 @@ func (h *History) NoteOrigin(ctx context.Context, t object.Timeline, c Cluster, 
 	note := originNote{After: before.side.Timeline, Resumes: resumes}
 	l := find(h.lines, t)
 	if l == nil {
-		l = &line{side: Side{Timeline: t, Revision: c.Revision}, standing: undecided}
-		l.cause = cmp.Or(cause, h.causeOf(l))
-		l.restore = h.restoreOf(t, c.Revision, h.now)
+		l = &line{side: Side{Timeline: t, Revision: c.Revision}, began: h.now, standing: undecided}
+		l.cause = cmp.Or(h.outdated[t.Cluster], cause, h.causeOf(l))
+		l.restore = h.restoreOf(l)
 	}
 	err := h.repeatExplanation(ctx, l)
 	switch {

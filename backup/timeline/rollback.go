@@ -34,7 +34,7 @@ func (l *line) hasOwnWrites() bool {
 	return l.last != nil && (l.restore == nil || max(l.side.Revision, l.logged) > l.restore.Revision)
 }
 
-// readFirstWrites lists the change log of a restored cluster that seems idle. A mark lags by up to a minute.
+// readFirstWrites lists the change log of a restored cluster that seems idle.
 func (h *History) readFirstWrites(ctx context.Context) error {
 	if len(h.lines) < 2 || h.main == nil || h.main.hasOwnWrites() {
 		return nil
@@ -94,4 +94,20 @@ func (h *History) beganAnew(c Cluster) string {
 		return ""
 	}
 	return "the cluster began empty at " + term.Time(c.Founded) + ", after backup " + string(h.main.first.ID)
+}
+
+// IsMisdated reports whether a cluster that began empty after the first backup, by its date, continues the
+// established history all the same. Its clock was ahead then. compare is called only if the date matters.
+func (h *History) IsMisdated(ctx context.Context, d ClusterData, compare func(Past) (Verdict, error)) bool {
+	if h == nil || h.main == nil || d.Cluster != h.main.side.Timeline.Cluster.String() ||
+		!d.Founded.After(h.main.began) || h.main.side.Revision <= 1 { // all empty clusters are equal
+		return false
+	}
+	t := h.main.side.Timeline
+	past, err := h.Past(ctx, t, h.main.last, h.main.mark)
+	if err != nil || h.has(noteKey(t, doubtsKind)) { // after a doubt, the timeline may be of two histories
+		return false
+	}
+	v, err := compare(past)
+	return err == nil && v.Answer == Same
 }

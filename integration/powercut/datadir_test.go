@@ -92,7 +92,7 @@ func restoreDirs(w *worker) error {
 	for _, name := range []string{plainDir, splitDir, mountPoint} {
 		w.beginStep(name)
 		dir := filepath.Join(guestDisk, name)
-		if _, _, err := disk.SetAside(dir, suffix); err != nil {
+		if _, _, err := disk.SetAside(dir, suffix, disk.Accepted); err != nil {
 			return err
 		}
 		args := []string{
@@ -150,7 +150,7 @@ func (s *scene) checkDataDir(name string) (string, error) {
 }
 
 func (s *scene) restoreAgain(r *repo.Repo, dir string) error {
-	if _, _, err := disk.SetAside(dir, suffix); err != nil {
+	if _, _, err := disk.SetAside(dir, suffix, disk.Accepted); err != nil {
 		return err
 	}
 	p, err := restore.Prepare(s.ctx, restore.Options{

@@ -52,7 +52,7 @@ func removeSuccessor(_, next string) error {
 
 func replaceDir(dir, next string) error {
 	if disk.Exists(next) {
-		if _, _, err := disk.SetAside(dir, suffix); err != nil {
+		if _, _, err := disk.SetAside(dir, suffix, disk.Accepted); err != nil {
 			return err
 		}
 	}

@@ -77,6 +77,7 @@ const (
 // The IDs of causes that etcd's log does not show.
 const (
 	Restarts       = "restarts"          // etcd serves, and ends again and again
+	WouldNotStart  = "would-not-start"   // it runs, but lacks something that it needs at its next start
 	Saturated      = "connections"       // it accepts no more clients
 	ForcesNew      = "force-new-cluster" // health has a finding of that name
 	AddressChanged = "address-changed"   // the machine no longer has the address of its member
@@ -111,7 +112,7 @@ func (c *Cause) IsMisdirection() bool { return c != nil && (c.Kind == OfMount ||
 
 // IsAlarm reports whether a cause is worth a warning even while every member works.
 func (c *Cause) IsAlarm() bool {
-	alarms := []string{SlowDisk, Restarts, LeaderChanges, OpenFiles, Saturated}
+	alarms := []string{SlowDisk, Restarts, LeaderChanges, OpenFiles, Saturated, WouldNotStart}
 	return slices.Contains(alarms, c.ID) || c.Kind == OfMount
 }
 

@@ -94,9 +94,17 @@ func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Worklo
 	if e != nil && (!stray || e.Value("data-dir") != l.etcd.Value("data-dir")) {
 		found.add(l.checkData(e, l.basis))
 	}
-	if l.site.CheckData != nil {
-		found.add(l.site.CheckData(ctx))
+	_, err := l.weighData(ctx)
+	found.add(err)
+}
+
+// weighData returns why what [Host.checkData] has let pass may be renamed. etcd must be stopped, so the
+// answer holds for the rest of the run.
+func (l *local) weighData(ctx context.Context) (_ disk.Reason, err error) {
+	if s := l.site; s.weighed == "" && s.CheckData != nil {
+		s.weighed, err = s.CheckData(ctx)
 	}
+	return cmp.Or(l.site.weighed, disk.Contained), err // the IDs are those of a member that was listed
 }
 
 // checkPorts wants the port of each URL free, but for this machine's etcd, which checkVacant judges.
@@ -303,7 +311,7 @@ func (l *local) checkProgram(ctx context.Context, w wanted) (err error) {
 	case have == nil:
 		term.Warn(l.Say, "the version of this machine's etcd is unknown; the cluster runs %s", l.basis.Version)
 	default:
-		err = checkVersion(*have, l.basis.Version)
+		err = cmp.Or(checkVersion(*have, l.basis.Version), l.checkV2Keys(ctx, *have))
 	}
 	return fail.Refused(err, fmt.Sprintf("install etcd %s here, and run the same command again", l.basis.Version))
 }
@@ -313,6 +321,19 @@ func checkVersion(have semver.Version, oldest string) error {
 	want, err := semver.NewVersion(oldest)
 	if err == nil && (have.Major != want.Major || have.Minor < want.Minor || have.Minor > want.Minor+1) {
 		return fmt.Errorf("this machine has etcd %s, which cannot join a cluster of etcd %s", have, want)
+	}
+	return nil
+}
+
+// checkV2Keys wants no key of the v2 API for an etcd that ends when the leader sends it one.
+func (l *local) checkV2Keys(ctx context.Context, have semver.Version) error {
+	if have.Minor < 6 || !strings.HasPrefix(l.basis.Version, "3.5") {
+		return nil
+	}
+	c, err := l.lookFor(ctx, probe.Options{Metrics: true})
+	hasKeys := func(m membership.Member) bool { return m.Answer != nil && m.Answer.V2Keys }
+	if err == nil && slices.ContainsFunc(c.Members, hasKeys) { // checkPeers reports an error
+		return fmt.Errorf("this machine has etcd %s, which does not start with the cluster's keys of the v2 API", have)
 	}
 	return nil
 }

@@ -37,8 +37,12 @@ func (l *local) configure(ctx context.Context) error {
 	if err := l.checkData(w.etcd, l.basis); err != nil {
 		return err
 	}
+	why, err := l.weighData(ctx)
+	if err != nil {
+		return err
+	}
 	var out Configured
-	if out.Aside, err = l.renameData(l.Task, w.etcd, suffix(l.Plan)); err != nil {
+	if out.Aside, err = l.renameData(l.Task, w.etcd, suffix(l.Plan), why); err != nil {
 		return err
 	}
 	out.Aside = append(stray, out.Aside...)

@@ -139,7 +139,8 @@ func suffix(p *plan.Plan) string {
 }
 
 // renameData renames the data directories that are not empty, and returns their new names.
-func (h *Host) renameData(t *plan.Task, e *host.Workload, suffix string) (all []string, err error) {
+func (h *Host) renameData(t *plan.Task, e *host.Workload, suffix string, why disk.Reason,
+) (all []string, err error) {
 	dirs, err := h.dirs(e)
 	if err != nil {
 		return nil, err
@@ -150,7 +151,7 @@ func (h *Host) renameData(t *plan.Task, e *host.Workload, suffix string) (all []
 		} else if !used {
 			continue
 		}
-		to, moved, err := disk.SetAside(dir, suffix)
+		to, moved, err := disk.SetAside(dir, suffix, why)
 		if err != nil {
 			return all, err
 		}

@@ -168,11 +168,12 @@ func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard t
 	return len(witnesses) > 0, nil
 }
 
-// keepsStopped reports whether this is a member's machine, and holds its etcd. Settings can be copied to any
-// machine, so the proof is the member's address, at which nothing listens.
+// keepsStopped reports whether this is a member's machine, and holds its etcd. A member that never started
+// has no data on which it could come back. Settings can be copied to any machine, so the proof is the
+// member's address, at which nothing listens.
 func (j *job) keepsStopped(ctx context.Context, m membership.Spec) bool {
 	l, err := j.here("")
-	if err != nil || !isMember(l.etcd, m) || !l.etcd.Held || l.checkIdle(ctx, l.etcd) != nil {
+	if err != nil || m.Name != "" && (!isMember(l.etcd, m) || !l.etcd.Held) || l.checkIdle(ctx, l.etcd) != nil {
 		return false
 	}
 	return len(m.PeerURLs) > 0 && !slices.ContainsFunc(m.PeerURLs, func(u string) bool {

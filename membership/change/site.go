@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -32,12 +33,13 @@ type Site struct {
 	Ask func(ctx context.Context, question string) bool
 	// Identities, unless nil, returns those that decrypt the CA's key.
 	Identities func(context.Context) ([]age.Identity, error)
-	// CheckData, unless nil, can refuse that the removed member's data on this machine are renamed.
-	CheckData func(context.Context) error
+	// CheckData, unless nil, says why the data on this machine may be renamed, or refuses that.
+	CheckData func(context.Context) (disk.Reason, error)
 	// Certified, unless nil, updates Access once this machine has received its certificates.
 	Certified func() error
 
-	strayAsked, strayMayGo bool // the question of [local.mayStopStray], and its answer
+	strayAsked, strayMayGo bool        // the question of [local.mayStopStray], and its answer
+	weighed                disk.Reason // the answer of CheckData
 }
 
 // Actions returns the actions of all plans that package membership makes.

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -40,7 +41,7 @@ func (l *local) stopStarted(ctx context.Context) error {
 	if err := l.Control.Hold(ctx, l.etcd); err != nil {
 		return err
 	}
-	_, err := l.renameData(l.Task, l.etcd, suffix(l.Plan)+"-undone")
+	_, err := l.renameData(l.Task, l.etcd, suffix(l.Plan)+"-undone", disk.Accepted) // by the rollback
 	return err
 }
 
@@ -195,11 +196,15 @@ func (l *local) stopRemoved(ctx context.Context) error {
 }
 
 // setAside renames its data.
-func (l *local) setAside(context.Context) error {
+func (l *local) setAside(ctx context.Context) error {
 	if err := l.checkRemoved(); err != nil {
 		return err
 	}
-	aside, err := l.renameData(l.Task, l.etcd, suffix(l.Plan))
+	why, err := l.weighData(ctx)
+	if err != nil {
+		return err
+	}
+	aside, err := l.renameData(l.Task, l.etcd, suffix(l.Plan), why)
 	l.Output = map[string][]string{"aside": aside}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -131,7 +132,11 @@ func (l *local) clearStray(ctx context.Context) ([]string, error) {
 	if err := l.Control.Hold(ctx, l.etcd); err != nil {
 		return nil, err
 	}
-	return l.renameData(l.Task, l.etcd, suffix(l.Plan))
+	why := disk.Unused
+	if l.SetAside || l.site.strayMayGo {
+		why = disk.Accepted
+	}
+	return l.renameData(l.Task, l.etcd, suffix(l.Plan), why)
 }
 
 // ClearStray stops an etcd of another cluster on the new machine of a plan, and renames its data. The plan

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -37,7 +38,27 @@ func (j *job) fence(ctx context.Context) error {
 	if err := j.control.Fence(ctx, j.Progress, j.controlPlane(), []*host.Workload{j.etcd}); err != nil {
 		return err
 	}
-	return awaitClosed(ctx, j.pace, append(used, j.etcd))
+	if err := awaitClosed(ctx, j.pace, append(used, j.etcd)); err != nil {
+		return err
+	}
+	j.repeatRecord(ctx)
+	return nil
+}
+
+// repeatRecord dates the restore after the old cluster's last write, which would make the record of the
+// rebuild outdated. A late master's record could explain a further timeline, and an outsider's would
+// overwrite one that counts.
+func (j *job) repeatRecord(ctx context.Context) {
+	r := j.site.Repo
+	if r == nil || j.Offline || j.whole.Clone || j.isLate(j.Step.Party) || r.Trust().IsOutsider() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, noteWithin)
+	defer cancel()
+	if err := timeline.NoteRestore(ctx, r, j.basis.ClusterID, j.basis.NewRevision); err != nil {
+		j.Say("the store does not know that the old cluster has ended; if health reports a break, type: %s",
+			timeline.AcceptCommand)
+	}
 }
 
 // unfence lets everything start again that could start before, and starts what ran.

@@ -36,7 +36,7 @@ func (j *job) replace(ctx context.Context) error {
 		if next, err := disk.SuccessorPath(dir, j.suffix()); err != nil {
 			return err
 		} else if disk.Exists(next) { // else an earlier run has put it in place
-			if aside, _, err = disk.SetAside(dir, j.suffix()); err != nil {
+			if aside, _, err = disk.SetAside(dir, j.suffix(), disk.Accepted); err != nil {
 				return err
 			}
 		}

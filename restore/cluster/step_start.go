@@ -69,7 +69,7 @@ func checkPlaced(j *job) error {
 	return nil
 }
 
-// noteWithin bounds a write that a rollback can do without.
+// noteWithin bounds a write that a plan can do without.
 const noteWithin = 10 * time.Second
 
 // stop undoes the start. A daemon may have backed the restored cluster up, so the store must learn that a

@@ -158,7 +158,7 @@ func (r *Restoration) acceptsKit(ctx context.Context, why string, k *RestoredKit
 }
 
 func (r *Restoration) swapKit(ctx context.Context, out *RestoredKit, content *kit.Kit) error {
-	err := r.SetDataAside(ctx, content)
+	err := r.SetDataAside(ctx, content, disk.Accepted)
 	if err == nil {
 		err = r.planWholeKit(out, content)
 	}
@@ -172,7 +172,7 @@ func (r *Restoration) swapKit(ctx context.Context, out *RestoredKit, content *ki
 }
 
 // SetDataAside stops this machine's etcds and renames their data, so that it can take a kit.
-func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit) error {
+func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit, why disk.Reason) error {
 	err := checkKitAddress(k)
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit) error {
 		}
 		wal, _ := m.Etcds[i].WALDir() // "" unless it is set
 		for _, dir := range slices.DeleteFunc([]string{data, wal}, func(dir string) bool { return dir == "" }) {
-			aside, moved, err := disk.SetAside(m.Path(dir), suffix)
+			aside, moved, err := disk.SetAside(m.Path(dir), suffix, why)
 			if err != nil {
 				return err
 			}

@@ -44,6 +44,9 @@ func (r *Restoration) checkOld(ctx context.Context) error {
 	if own != nil && !r.basis.Moved {
 		addPresentAddresses(&r.basis, own.InitialCluster())
 	}
+	r.basis.Old = slices.DeleteFunc(r.basis.Old, func(m cluster.Member) bool {
+		return slices.Contains(r.options.Removed, cmp.Or(m.Name, cmp.Or(m.PeerURLs...)))
+	})
 	return nil
 }
 
@@ -254,6 +257,7 @@ func (r *Restoration) refuseRunning(ctx context.Context) (err error) {
 			names = append(names, m.Name)
 		}
 	}
+	names = slices.DeleteFunc(names, func(n string) bool { return slices.Contains(r.options.Removed, n) })
 	if len(names) == 0 {
 		return nil
 	}

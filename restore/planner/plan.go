@@ -44,6 +44,8 @@ type Options struct {
 	// Gone are members that are left out and cannot return. ThenGrow adds all that are left out afterwards.
 	Gone     []string
 	ThenGrow bool
+	// Removed are members that the caller removes from the working cluster before the plan begins.
+	Removed []string
 	// Clone makes a copy while the original continues.
 	Clone bool
 	// OneEtcd leaves the further etcds of this machine unchanged.

@@ -170,7 +170,7 @@ func (p *InPlace) prepareCopy(ctx context.Context) (_ *journal, err error) {
 
 func (p *InPlace) replaceData(j *journal) error {
 	for _, dir := range p.directories() {
-		aside, _, err := disk.SetAside(dir, j.Tag)
+		aside, _, err := disk.SetAside(dir, j.Tag, disk.Contained) // its successor is a copy
 		if err == nil {
 			err = disk.Succeed(dir, j.Tag)
 		}

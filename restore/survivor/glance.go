@@ -136,6 +136,23 @@ func BeganAloneWith(walDir string, isExpected func(key string, value []byte) boo
 	return (err == nil || errors.Is(err, errAbsorbed)) && last > 0 && !isRestored
 }
 
+// HasOnly is [BeganAloneWith] for any number of founders. Members that have begun anew and found no quorum
+// have no write at all.
+func HasOnly(walDir string, isExpected func(key string, value []byte) bool) bool {
+	var log raftLog
+	last := uint64(0)
+	log.visit = func(e *raftpb.Entry) error {
+		isWrite := e.GetType() == raftpb.EntryNormal && !asksOnly(e.GetData(), isExpected)
+		if e.GetIndex() > last+1 || isWrite {
+			return errors.New("it has another past")
+		}
+		last = e.GetIndex()
+		return nil
+	}
+	_, isFounder := FirstRequest(walDir)
+	return isFounder && log.read(walDir) == nil
+}
+
 // ExplainsFewerMembers reports whether a write-ahead log shows why its cluster can have lost members: one was
 // removed, as force-new-cluster does too, or the member list came with a restore or with a leader's snapshot.
 // A cluster that has begun anew shows none of these. etcd may be running on the log.

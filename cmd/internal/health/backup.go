@@ -51,6 +51,8 @@ type Backup struct {
 	ClaimedByOther bool
 	// Restored reports that the running cluster which is a break has begun with a snapshot.
 	Restored bool
+	// IsMisdated reports that the date at which this machine's member began empty is no sign of a break.
+	IsMisdated bool
 	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
 	Unchecked string
 	// Lost is the evidence that backups have vanished from the store; "": none have, or that was accepted.

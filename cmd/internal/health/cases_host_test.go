@@ -126,6 +126,9 @@ var hostCases = []judgeCase{
 		in.History = seen(at(10*time.Minute, well(3), func(v *probe.View) { v.Answers[1].DBSize = 20 << 20 }))
 		in.View.Answers[1].DBSize, in.View.Answers[1].DBInUse = 1200<<20, 1100<<20
 	}, []finding{{Critical, "growth", "m2", "7 minutes", "delete keys"}}},
+	{"it fills after a restore", growsAfterRestore(20*time.Minute, 1), nil},
+	{"it grows after two compactions", growsAfterRestore(20*time.Minute, 2), []finding{{Critical, "growth", "m2", "", ""}}},
+	{"it grows an hour after a restore", growsAfterRestore(2*time.Hour, 0), []finding{{Critical, "growth", "m2", "", ""}}},
 	{"fragments", func(in *Input) {
 		in.View.Answers[1].DBSize, in.View.Answers[1].DBInUse = 400<<20,
 			100<<20
@@ -164,21 +167,21 @@ var hostCases = []judgeCase{
 	},
 	{"no version", func(in *Input) { in.View.Answers[1].Version = "built by hand" }, nil},
 	{
-		"a slow log", func(in *Input) { in.View.Answers[1].Metrics.Fsync = disk(10000, 500) },
+		"a slow log", func(in *Input) { in.View.Answers[1].Metrics.Fsync = withDisk(10000, 500) },
 		[]finding{{Critical, "slow-fsync", "m2", "since 2026-06-30", "SSD"}},
 	},
 	{"a log that is slow now", func(in *Input) {
 		in.History = seen(at(10*time.Minute, well(3),
-			func(v *probe.View) { v.Answers[1].Metrics.Fsync = disk(1e6, 0) }))
-		in.View.Answers[1].Metrics.Fsync = disk(1e6+500, 50)
+			func(v *probe.View) { v.Answers[1].Metrics.Fsync = withDisk(1e6, 0) }))
+		in.View.Answers[1].Metrics.Fsync = withDisk(1e6+500, 50)
 	}, []finding{{Critical, "slow-fsync", "m2", "of 550, recently", ""}}},
 	{"a log that was slow once", func(in *Input) {
 		in.History = seen(at(10*time.Minute, well(3),
-			func(v *probe.View) { v.Answers[1].Metrics.Fsync = disk(1000, 500) }))
-		in.View.Answers[1].Metrics.Fsync = disk(2000, 500)
+			func(v *probe.View) { v.Answers[1].Metrics.Fsync = withDisk(1000, 500) }))
+		in.View.Answers[1].Metrics.Fsync = withDisk(2000, 500)
 	}, nil},
 	{
-		"a slow database", func(in *Input) { in.View.Answers[1].Metrics.Commit = disk(10000, 500) },
+		"a slow database", func(in *Input) { in.View.Answers[1].Metrics.Commit = withDisk(10000, 500) },
 		[]finding{{Warning, "slow-commit", "m2", "commit latency", "SSD"}},
 	},
 	{
@@ -190,4 +193,20 @@ var hostCases = []judgeCase{
 			in.View.Answers[i].Clock = time.Minute
 		}
 	}, []finding{{Warning, "clock", "", "theirs is 60.0 s ahead", "here"}}},
+}
+
+func growsAfterRestore(ago time.Duration, compactions uint64) func(*Input) {
+	restored := func(v *probe.View) {
+		for i := range v.Answers {
+			a := &v.Answers[i]
+			a.Revision, a.After.Revision = a.Revision+1e9, a.After.Revision+1e9
+			a.Metrics = &probe.Metrics{Started: now.Add(-ago)}
+			a.Metrics.Compactions.Requested = compactions
+		}
+	}
+	return func(in *Input) {
+		restored(in.View)
+		in.History = seen(at(10*time.Minute, well(3), restored))
+		in.View.Answers[1].DBSize, in.View.Answers[1].DBInUse = 1200<<20, 1100<<20
+	}
 }

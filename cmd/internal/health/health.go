@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki/check"
@@ -103,7 +104,9 @@ type Input struct {
 	// Obstacle is what keeps this machine's etcd from working, if that explains other findings.
 	Obstacle *host.Cause
 	// Surplus is set if this machine's member is down, and has writes that its running cluster lacks.
-	Surplus *host.Cause
+	// Dispensable is why its data may give way to that cluster's.
+	Surplus     *host.Cause
+	Dispensable disk.Reason
 	// AwaitsBackups says that the backups are about to be read, and may explain a new cluster ID.
 	AwaitsBackups bool
 	// Rejected are the programs of this machine's control plane that log that they are unauthorized.

@@ -35,8 +35,9 @@ type sighting struct {
 }
 
 type memberSeen struct {
-	size    int64
-	metrics probe.Metrics
+	size      int64
+	isFilling bool
+	metrics   probe.Metrics
 }
 
 // learning is a learner: since when it is known, and when it last made progress.
@@ -80,7 +81,7 @@ func (h *History) Add(v *probe.View) {
 		if a.ClusterID != agreed.ClusterID {
 			continue
 		}
-		seen := memberSeen{size: a.DBSize}
+		seen := memberSeen{size: a.DBSize, isFilling: isFilling(a, v.At)}
 		if a.Metrics != nil {
 			seen.metrics = *a.Metrics
 		}
@@ -222,13 +223,24 @@ func (h *History) changes(v *probe.View, agreed probe.Agreement, from time.Time)
 // growthLeast is the least time over which growth means something.
 const growthLeast = 5 * time.Minute
 
-// growth returns how many bytes per second a member's database grows, over its whole history.
+// growth returns how many bytes per second a member's database grows, over its whole history. A restored file
+// has no free page, so it grows until its second compaction has freed some. That time is left out.
 func (h *History) growth(id uint64, a *probe.Answer, now time.Time) (perSecond float64, over time.Duration) {
-	s, at := h.firstSeen(id, time.Time{}, func(memberSeen) bool { return true })
-	if over = now.Sub(at); at.IsZero() || over < growthLeast {
+	s, at := h.firstSeen(id, time.Time{}, func(m memberSeen) bool { return !m.isFilling })
+	if over = now.Sub(at); at.IsZero() || over < growthLeast || isFilling(a, now) {
 		return 0, 0
 	}
 	return float64(a.DBSize-s.size) / over.Seconds(), over
+}
+
+// fillsWithin bounds that time, for a cluster that is rarely compacted.
+const fillsWithin = time.Hour
+
+// isFilling knows a restored member by its revision, which no raft log has reached.
+func isFilling(a *probe.Answer, now time.Time) bool {
+	m := a.Metrics
+	return m != nil && a.Index > 0 && a.Revision > int64(a.Index) && now.Sub(m.Started) < fillsWithin &&
+		m.Compactions.Requested < 2 && m.Compactions.Finished < 3 // it finishes one more at its start
 }
 
 // metrics returns a member's first metrics since a moment.

@@ -10,17 +10,18 @@ type Kind string
 
 // The kinds that other packages compare.
 const (
-	NoAnswer       Kind = "no-answer"
-	SplitBrain     Kind = "split-brain"
-	QuorumLost     Kind = "quorum-lost"
-	Divergence     Kind = "divergence"
-	ClusterChanged Kind = "cluster-changed"
-	WentBack       Kind = "revision-went-back"
-	AlarmCorrupt   Kind = "alarm-corrupt"
-	AlarmNoSpace   Kind = "alarm-nospace"
-	NoLeader       Kind = "no-leader"
-	HashUnknown    Kind = "hash-unknown"
-	SetAside       Kind = "set-aside"
+	NoAnswer        Kind = "no-answer"
+	SplitBrain      Kind = "split-brain"
+	QuorumLost      Kind = "quorum-lost"
+	Divergence      Kind = "divergence"
+	ClusterChanged  Kind = "cluster-changed"
+	WentBack        Kind = "revision-went-back"
+	AlarmCorrupt    Kind = "alarm-corrupt"
+	AlarmNoSpace    Kind = "alarm-nospace"
+	NoLeader        Kind = "no-leader"
+	PeerUnreachable Kind = "peer-unreachable"
+	HashUnknown     Kind = "hash-unknown"
+	SetAside        Kind = "set-aside"
 
 	HistoryBreak  Kind = "history-break"
 	BackupLost    Kind = "backup-lost"
@@ -94,7 +95,7 @@ var Kinds = declareKinds([]kindRow{
 	// info: Most members cannot be checked from this machine.
 	row("members-unseen"),
 	// warning; info for an only member: A member answers clients, but not on its peer URL.
-	row("peer-unreachable"),
+	row(PeerUnreachable),
 	// warning; critical if no member answers fully: This etcd user lacks permissions.
 	row("auth-refused"),
 	// warning: A member was added and never started.

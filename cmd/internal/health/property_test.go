@@ -162,8 +162,8 @@ func anyView(rng *rand.Rand, at time.Time) *probe.View {
 				at.Add(time.Duration(rng.IntN(40))*day)), {}}),
 			Metrics: pick(rng, nil, &probe.Metrics{},
 				&probe.Metrics{
-					Fsync:  disk(rng.Uint64N(1000), rng.Uint64N(100)),
-					Commit: disk(9, rng.Uint64N(2000)), LeaderChanges: math.NaN(), Started: at,
+					Fsync:  withDisk(rng.Uint64N(1000), rng.Uint64N(100)),
+					Commit: withDisk(9, rng.Uint64N(2000)), LeaderChanges: math.NaN(), Started: at,
 				}),
 		}
 		if rng.IntN(4) == 0 {

@@ -200,7 +200,7 @@ func (j *judge) peers() {
 		case !j.isNearPeers():
 			continue
 		}
-		j.add(severity, "peer-unreachable", a.MemberID, draft{
+		j.add(severity, PeerUnreachable, a.MemberID, draft{
 			Text:     "answers clients, but its peer URL cannot be reached from here",
 			Evidence: a.PeerErr.Error(), Confidence: Likely,
 			Next: steps(hint.F("check its peer port and the firewall, %s", onItsHost),

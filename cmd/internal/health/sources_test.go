@@ -49,7 +49,7 @@ var memberFaults = []struct {
 	make  func(*probe.Answer)
 }{
 	{"quota", "quota", func(a *probe.Answer) { a.DBSize, a.DBInUse = a.Quota*96/100, a.Quota*96/100 }},
-	{"disks", "slow-fsync", func(a *probe.Answer) { a.Metrics.Fsync = disk(100, 100) }},
+	{"disks", "slow-fsync", func(a *probe.Answer) { a.Metrics.Fsync = withDisk(100, 100) }},
 	{"clocks", "clock", func(a *probe.Answer) { a.Clock = time.Hour }},
 	{"data", Divergence, func(a *probe.Answer) { a.Hash.Sum++ }},
 	{"peer-ports", "peer-unreachable", func(a *probe.Answer) { a.PeerErr = errSilent }},

@@ -36,7 +36,7 @@ func well(n int) *probe.View {
 			ClockKnown: true, Clock: 100 * time.Millisecond,
 			Certificates: []*x509.Certificate{certificate(fmt.Sprint("server", i), now.Add(300*day))},
 			Metrics: &probe.Metrics{
-				Fsync: disk(10000, 0), Commit: disk(10000, 0), LeaderChanges: 1,
+				Fsync: withDisk(10000, 0), Commit: withDisk(10000, 0), LeaderChanges: 1,
 				Quota: 2 << 30, Started: now.Add(-day),
 			},
 		})
@@ -44,8 +44,8 @@ func well(n int) *probe.View {
 	return v
 }
 
-// disk is a histogram of n quick writes and some of which each took between 1 and 2 s.
-func disk(n, slow uint64) probe.Histogram {
+// withDisk is a histogram of n quick writes and some of which each took between 1 and 2 s.
+func withDisk(n, slow uint64) probe.Histogram {
 	return probe.Histogram{Count: n + slow, Buckets: []probe.Bucket{
 		{Le: 0.001, Count: n},
 		{Le: 1, Count: n},

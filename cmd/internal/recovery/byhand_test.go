@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 )
 
 // A fleet is a cluster without a store, on which a person may have begun a procedure of etcd's manual. Unlike
@@ -16,6 +18,8 @@ type fleet struct {
 	machines []*machine
 	// made counts the IDs that were given out.
 	made int
+	// isCompacted keeps a comparison from proving anything.
+	isCompacted bool
 }
 
 type machine struct {
@@ -34,6 +38,21 @@ type data struct {
 	voters          []Member
 	removed         []string
 	revision        int64
+	// writes are the acknowledged ones, by their IDs.
+	writes []string
+}
+
+// lacks reports whether other data has a write that this has not.
+func (d data) lacks(other data) bool {
+	return slices.ContainsFunc(other.writes, func(w string) bool { return !slices.Contains(d.writes, w) })
+}
+
+// write has a client write to a member, and to all that work with it.
+func (s *fleet) write(m *machine, n int64) {
+	writes := append(slices.Clone(m.writes), s.newID())
+	for _, o := range s.peers(m) {
+		o.revision, o.writes = o.revision+n, writes
+	}
 }
 
 func (m *machine) url() string { return "https://" + m.name + ":2380" }
@@ -59,6 +78,7 @@ func (s *fleet) newID() string {
 // found starts a new cluster, as a restore does.
 func (s *fleet) found(on []*machine, revision int64) {
 	for m, d := range s.restored(on, revision) {
+		d.writes = m.writes
 		m.state, m.data, m.isRejected = running, d, false
 	}
 }
@@ -108,7 +128,9 @@ func (s *fleet) settle() {
 	for _, m := range s.where(s.hasQuorum) {
 		m.isMute = false
 		for _, o := range s.peers(m) {
-			m.revision = max(m.revision, o.revision)
+			if o.revision > m.revision {
+				m.revision, m.writes = o.revision, o.writes
+			}
 			if len(o.removed) > len(m.removed) {
 				m.voters, m.removed = o.voters, o.removed
 			}
@@ -161,13 +183,18 @@ func addMember(s *fleet, first, m *machine) []func() {
 	}
 }
 
-func forceNewCluster(s *fleet, _ *rand.Rand) []func() {
+func forceNewCluster(s *fleet, random *rand.Rand) []func() {
 	first := s.machines[0]
-	steps := append(stopAll(s), func() {
+	var steps []func()
+	if others := s.where(s.hasQuorum); len(others)-1 > len(s.machines)/2 && random.IntN(2) == 0 {
+		steps = append(steps, func() { first.state = stopped; s.write(others[1], 5) })
+	}
+	steps = append(append(steps, stopAll(s)...), func() {
 		for _, v := range first.voters[1:] {
 			first.removed = append(first.removed, v.ID)
 		}
-		first.state, first.voters, first.revision = running, first.voters[:1], first.revision+10
+		first.state, first.voters = running, first.voters[:1]
+		s.write(first, 10)
 	})
 	for _, m := range s.machines[1:] {
 		if m.state != dead {
@@ -202,6 +229,7 @@ func replaceMember(s *fleet, _ *rand.Rand) []func() {
 // randomFleet has an accident, and then some steps of a procedure. The first machine keeps its data.
 func randomFleet(random *rand.Rand) *fleet {
 	s := newFleet(1 + random.IntN(5))
+	s.isCompacted = random.IntN(2) == 0
 	for _, m := range s.machines[1:] {
 		m.state = []state{running, running, stopped, damaged, wiped, dead, dead}[random.IntN(7)]
 		if m.state != running {
@@ -275,6 +303,9 @@ func (s *fleet) factsOf(m *machine) Master {
 	case m.state == damaged:
 		f.Disk.State = Damaged
 	}
+	if m.state == stopped || m.state == damaged {
+		s.compare(m, &f.Disk)
+	}
 	if m.isRejected {
 		f.Ended = &host.Cause{Kind: host.OfSurroundings, ID: host.RemovedMember, Text: "it was removed"}
 	}
@@ -295,4 +326,22 @@ func (s *fleet) factsOf(m *machine) Master {
 		f.Contacts = append(f.Contacts, c)
 	}
 	return f
+}
+
+// compare is what package survivor finds out about a stopped member's disk.
+func (s *fleet) compare(m *machine, d *Disk) {
+	working := s.where(s.hasQuorum)
+	if len(working) == 0 {
+		d.SurplusStatus = fact.Failed(errOutage)
+		return
+	}
+	with := working[0]
+	isOwn := with.cluster == m.cluster
+	switch {
+	case with.lacks(m.data) && isOwn && (!s.isCompacted || m.state == damaged):
+		d.Surplus, d.SurplusStatus = "it has more", fact.Found(true)
+	case with.lacks(m.data):
+	case !s.isCompacted, isOwn && has(with.voters, Member{ID: m.member}):
+		d.Dispensable = disk.Contained
+	}
 }

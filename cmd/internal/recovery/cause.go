@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 )
 
 // A Reply is what came back from an address of a member.
@@ -131,8 +132,6 @@ var (
 		host.Plaintext,
 	}
 	symptoms = []string{host.NoQuorum, "elections-fail", host.LeaderChanges, "start-timeout", "too-many-requests"}
-	// curable are no damage of the data, and still end with other data, or on another disk.
-	curable = []string{"disk-fails", "upgrade-too-far", "cluster-id"}
 )
 
 // rankOfFault is for an entry of [Master.Faults].
@@ -152,9 +151,18 @@ func rankOfFault(c host.Cause) host.Rank {
 	return host.RankOther
 }
 
-// mayEndWithNewData reports whether a restore or a rejoin is worth offering.
-func mayEndWithNewData(c host.Cause) bool {
-	return c.Kind == host.OfData || c.Kind == host.OfUnknown || slices.Contains(curable, c.ID)
+// v2Content is the row of doctor's table for data that a newer etcd no longer reads.
+const v2Content = "upgrade-too-far"
+
+// mayEndWithNewData reports whether a rejoin, or without a quorum a restore, is worth offering.
+func (s *scene) mayEndWithNewData(c host.Cause) bool {
+	switch c.ID {
+	case v2Content: // a new member gets the leader's, and a restore carries none
+		return !s.hasQuorum()
+	case "disk-fails": // single blocks can fail
+		return !c.Holds
+	}
+	return c.Kind == host.OfData || c.Kind == host.OfUnknown || c.ID == "cluster-id"
 }
 
 // Causes returns why members do not work, or work badly: the cause first, and its symptoms last. `steward
@@ -181,8 +189,10 @@ func ownCauses(masters []Master) (all []host.Cause) {
 		switch {
 		case m.Obstacle.IsMisdirection():
 			add(host.RankSettings, m.Obstacle)
-		case m.Disk.State != InUse: // an etcd that runs meets an obstacle only at its next start
+		case m.Disk.State != InUse:
 			add(host.RankStart, m.Obstacle)
+		default:
+			add(host.RankAiling, m.NextStart())
 		}
 		add(host.RankCertificates, m.Certificates)
 		add(host.RankStart, m.Unstarted) // it is of the present, and the last start may be long ago
@@ -198,6 +208,18 @@ func ownCauses(masters []Master) (all []host.Cause) {
 		}
 	}
 	return all
+}
+
+// NextStart returns the obstacle that an etcd which runs would meet at its next start; nil if there is none,
+// or if it is a cause already.
+func (m Master) NextStart() *host.Cause {
+	o := m.Obstacle
+	if o == nil || m.Disk.State != InUse || o.IsMisdirection() || o.Kind == host.OfCertificates {
+		return nil
+	}
+	next := *o
+	next.Kind, next.ID, next.Text = host.OfSurroundings, host.WouldNotStart, "etcd would not start again: "+o.Text
+	return &next
 }
 
 // ranked sorts causes, and names each once. Only the first of a host keeps its remedy, since the others may
@@ -271,6 +293,7 @@ type Outlook struct {
 func Foresee(m Master) Outlook {
 	m.PlanStatus = fact.Found(false) // recover reads it, and continues or names the plan
 	m.Disk.SurplusStatus = fact.Found(m.Disk.Surplus != "")
+	m.Disk.Dispensable = disk.Contained // likewise, it compares the disk, and asks in doubt
 	if len(m.Findings) == 0 {
 		return Outlook{}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 )
 
 // Wishes are what only a person can know, and what this run has done already.
@@ -200,10 +201,15 @@ type Order struct {
 	Reason string `json:"reason,omitempty"`
 	// Use is the history of Survive, if the person has chosen one.
 	Use string `json:"use,omitempty"`
-	// StopFirst is for an etcd that is no part of the cluster which it is to join. SetAside says that its
-	// data has been weighed, and may be renamed.
+	// StopFirst is for an etcd that is no part of the cluster which it is to join. SetAside lets the change
+	// rename data that it would not take for the replaced member's.
 	StopFirst bool `json:"stop_first,omitempty"`
 	SetAside  bool `json:"set_aside,omitempty"`
+	// Why is the reason for which the data of a master that joins may be set aside.
+	Why disk.Reason `json:"why,omitempty"`
+	// Removes are the members that a restore removes from the working cluster first, since they cannot take
+	// part in its plan.
+	Removes []string `json:"removes,omitempty"`
 }
 
 // A History is one that a person can keep.

@@ -32,10 +32,10 @@ var (
 // Whatever they say, it keeps to these rules:
 //   - etcd starts only on a directory that is sound, and of the cluster that the others or the store have.
 //   - A master that does not answer keeps its vote and its data until a person says otherwise.
-//   - Data is set aside, and a member is replaced, only on evidence about the data. A failed start is none.
-//   - Of two histories, neither is given up until a person chooses.
+//   - A member is replaced only on evidence about its data. A failed start is none.
+//   - No write is given up unless it was compared, or a person has accepted that.
 //   - A fact that could not be read never leads to a step that loses more, and a success names it.
-//   - The cluster is whole only if every member that is expected shares its data.
+//   - The cluster is whole only with each of the [proofs].
 func Choose(masters []Master, w Wishes) Choice {
 	s := newScene(masters, w)
 	if c, applies := s.adviseOnK0s(); applies { // steward takes no step there, so none is checked
@@ -43,7 +43,7 @@ func Choose(masters []Master, w Wishes) Choice {
 	}
 	done := s.alreadyRestored()
 	if done != nil { // what follows is that of a run without a point
-		s.Point, s.Move = "", Move{}
+		s.Point, s.Move, s.PointFlags, s.isPointRestored = "", Move{}, nil, true
 	}
 	s.readMove()
 	c := s.propose()
@@ -74,6 +74,8 @@ var rules = []func(*scene) (c Choice, applies bool){
 // question in its place.
 var checks = []func(*scene, Choice) Choice{
 	(*scene).refuseIfUnread,
+	(*scene).stopOldMembers,
+	(*scene).askIfUncompared,
 	(*scene).refuseIfNotPermitted,
 	(*scene).clearPackagedEtcd,
 	(*scene).addV2KeysToLoss,
@@ -104,8 +106,10 @@ type scene struct {
 	masters []Master
 	sides   []Side
 	store   Store
-	// kept is the side with a quorum that goes on, once that is settled.
+	// kept is the side that goes on, once that is settled.
 	kept *Side
+	// isPointRestored reports that the person has named a point, and that its cluster runs.
+	isPointRestored bool
 }
 
 func newScene(masters []Master, w Wishes) *scene {
@@ -123,6 +127,8 @@ func newScene(masters []Master, w Wishes) *scene {
 			s.store, best = m.Store, m.Store.rank()
 		}
 	}
+	// Masters read the store at different moments, and may trust different keys.
+	s.store.Break = slices.ContainsFunc(masters, func(m Master) bool { return m.Store.Break })
 	return s
 }
 
@@ -170,6 +176,11 @@ func (s *scene) masterOf(m Member) *Master {
 		return nil
 	}
 	return &s.masters[i]
+}
+
+// named returns the master of a host in a choice.
+func (s *scene) named(host string) *Master {
+	return &s.masters[slices.IndexFunc(s.masters, func(m Master) bool { return m.Host == host })]
 }
 
 func (s *scene) where(is func(Master) bool) []Master {
@@ -279,7 +290,11 @@ func (s *scene) continuePlan() (Choice, bool) {
 		}
 	case m.Plan.Leads && m.Plan.Adds != (Member{}):
 		c.Action, c.Member, c.SetAside = Rejoin, m.Plan.Adds, true
-		c.Endpoints = s.endpointsWithout(m.Self)
+		for i, side := range slices.Backward(s.sides) {
+			if side.Quorum && len(side.endpoints(m.Self)) > 0 {
+				c.Endpoints, s.kept = side.endpoints(m.Self), &s.sides[i]
+			}
+		}
 	default:
 		c.Action, c.Member = Resume, m.Plan.Adds
 	}
@@ -302,15 +317,6 @@ func passedOver(masters []Master, revision int64) string {
 		return ""
 	}
 	return fmt.Sprintf("%s: what follows revision %d stays only in the renamed directory.", list(all), revision)
-}
-
-func (s *scene) endpointsWithout(self Member) []string {
-	for _, side := range s.sides {
-		if side.Quorum && len(side.endpoints(self)) > 0 {
-			return side.endpoints(self)
-		}
-	}
-	return nil
 }
 
 func (side Side) endpoints(except Member) (all []string) {

@@ -55,6 +55,15 @@ func alarm(kind string) func(*Master) { return func(m *Master) { m.Sides[0].Alar
 
 func leftOut(m *Master) { m.Disk.Cluster, m.Disk.Revision, m.Disk.Reach = earlier, 500, 500 }
 
+// unproven is a disk of a cluster that the store has never had.
+func unproven(m *Master) {
+	m.Disk.Cluster, m.Disk.Revision, m.Disk.Reach, m.Disk.Dispensable = "00000000000000cc", 50, 50, ""
+}
+
+func storeless(m *Master) { m.Store = NoStore() }
+
+var fromFile = Wishes{Point: "--from-file f", PointFlags: []string{"--from-file", "f"}, HasFile: true}
+
 func tried(a Action) Wishes { return Wishes{Tried: []Attempt{{a, "m1"}}} }
 
 var smallRepairs = []situation{
@@ -200,6 +209,23 @@ var decisions = []situation{
 	{name: "a break", states: healthy, differs: broken, want: AskHistory, says: "the store"},
 	{name: "the store is right", states: healthy, differs: broken, wishes: Wishes{Use: UseStore}, want: Restore},
 	{name: "the cluster is right", states: healthy, differs: broken, wishes: Wishes{Use: "m3"}, want: Adopt},
+	{name: "a cluster behind its store", states: healthy, differs: func(m *Master) { m.Sides[0].IsBreak = true }, want: AskHistory},
+	{name: "a disk without a proof", states: oneDown, differs: unproven, want: AskHistory},
+	{name: "it is given up", states: oneDown, differs: unproven, wishes: Wishes{Wiped: []string{"m1"}}, want: Rejoin},
+	{name: "a point without a store", states: healthy, differs: storeless, wishes: Wishes{Point: "x"}, want: Refuse, says: "--ssh"},
+	{name: "a file", states: healthy, differs: storeless, wishes: fromFile, want: Rewind, says: "Remove m2, m3"},
+	{
+		name: "a file, and the others may run", states: oneDown, differs: storeless, wishes: fromFile, want: Refuse,
+		says: "stop etcd on m2, m3, then: steward recover --from-file f --wiped m2,m3",
+	},
+	{
+		name: "a file, and they are stopped", states: []state{stopped, stopped, stopped}, wishes: fromFile, want: Rewind,
+		differs: changed(storeless, replies(Closed)),
+	},
+	{
+		name: "a file that another master has restored", states: oneDown, wishes: fromFile, want: Rejoin, says: "NOT COMPARED",
+		differs: func(m *Master) { storeless(m); leftOut(m); m.Sides[0].Voters = m.Sides[0].Voters[1:] },
+	},
 	{name: "going back", states: healthy, wishes: Wishes{Point: "--to-revision 5"}, want: Rewind},
 	{
 		name: "going back is typed again", states: healthy, wishes: Wishes{Point: "--to-revision 5"}, want: Finish,

@@ -14,12 +14,13 @@ import (
 
 // TestNoDeadEnds plays a person without ssh or a store, who answers truthfully and follows each hint. Nothing
 // but the data is at fault, so the cluster must become whole, and no screen may come twice in the same state.
+// That holds with a terminal and without one, and no step gives up a write unasked.
 func TestNoDeadEnds(t *testing.T) {
 	t.Parallel()
 	seed, failures := lab.Seed(t), 0
 	for i := uint64(0); i < 2000 && failures < 3; i++ {
 		random := rand.New(rand.NewPCG(seed, i))
-		p := &follower{fleet: randomFleet(random)}
+		p := &follower{fleet: randomFleet(random), isScript: random.IntN(2) == 0}
 		before := p.String()
 		alive := p.where(func(m *machine) bool { return m.state != dead })
 		err := p.follow(typing{on: alive[random.IntN(len(alive))]})
@@ -33,6 +34,8 @@ func TestNoDeadEnds(t *testing.T) {
 type follower struct {
 	*fleet
 	log string
+	// isScript has --yes and no terminal, so each answer is a flag in the next command.
+	isScript bool
 	// rejected are the clusters to which the person has preferred another.
 	rejected []string
 }
@@ -47,7 +50,7 @@ func (p *follower) follow(next typing) error {
 	var seen []string
 	for range 30 {
 		c, err := p.run(next)
-		screen := fmt.Sprintf("%s: %s %s\n%s", next.on.name, c.Found, c.Next, p)
+		screen := fmt.Sprintf("%s %q: %s %s\n%s", next.on.name, next.Flags(), c.Found, c.Next, p)
 		switch {
 		case err != nil:
 			return err
@@ -59,9 +62,23 @@ func (p *follower) follow(next typing) error {
 			return errors.New("the same screen comes twice")
 		}
 		seen = append(seen, screen)
-		next, err = p.read(c, next.on)
-		if err != nil {
-			return err
+		said := len(next.Gone) + len(next.Wiped)
+		if c.Action == AskSilent {
+			p.answer(&next.Wishes, c.Silent)
+			next.Intact = nil // it has no flag
+		}
+		switch {
+		case len(next.Gone)+len(next.Wiped) > said:
+		case c.Action == AskHistory:
+			next.Use, next.Insists = c.Histories[0].Use, true
+		default:
+			carried := next
+			if next, err = p.read(c, next.on); err != nil {
+				return err
+			}
+			if next.on == carried.on && len(next.Gone) == 0 {
+				next.Gone = carried.Gone
+			}
 		}
 	}
 	return errNoEnd
@@ -91,6 +108,9 @@ var (
 // read returns what a hint has the person type next.
 func (p *follower) read(c Choice, here *machine) (typing, error) {
 	text := c.Next.String()
+	if c.Action == AskSilent {
+		_, text, _ = strings.Cut(text, "still have etcd's data")
+	}
 	if m := beyond.FindStringSubmatch(text); m != nil {
 		for name := range strings.SplitSeq(m[2], ", ") {
 			if o := p.machine(name); o.revision > here.revision {
@@ -157,6 +177,10 @@ func (p *follower) run(t typing) (Choice, error) {
 		p.log += fmt.Sprintf("%s: %s: %s %s\n", t.on.name, c.Action, c.Found, c.Next)
 		w.Former, t.on.former = c.Former, c.Former
 		switch {
+		case p.isScript && c.Action.IsQuestion():
+			return c, nil
+		case p.givesUp(c, t.on, w):
+			return c, errors.New("a write is given up unasked")
 		case c.Action == AskSilent:
 			p.answer(&w, c.Silent)
 		case c.Action == AskHistory && w.Use == "":
@@ -176,6 +200,17 @@ func (p *follower) run(t typing) (Choice, error) {
 		}
 	}
 	return Choice{}, errNoEnd
+}
+
+// givesUp reports whether a step sets a write aside that its cluster lacks, and nobody has accepted that.
+func (p *follower) givesUp(c Choice, m *machine, w Wishes) bool {
+	isMember := func(o *machine) bool { return o.state == running && has(c.Members, Member{ID: o.member}) }
+	kept := p.where(isMember)
+	if c.Action == Rejoin {
+		kept = []*machine{p.machine(hostOf(c.Endpoints[0]))}
+	}
+	isAccepted := w.Use != "" || slices.Contains(w.Wiped, m.name)
+	return (c.Action == Rejoin || c.Action == StartAdded) && !isAccepted && kept[0].lacks(m.data)
 }
 
 // answer is by the words of the question: a disk that has etcd's data is intact.

@@ -69,6 +69,8 @@ func (s *scene) isInTheWay(m Master, c Choice) bool {
 	switch {
 	case m.Obstacle.IsMisdirection():
 		return true
+	case m.Obstacle.Kind == host.OfData: // new data ends it
+		return false
 	case m.Obstacle.Kind == host.OfCertificates && s.hasQuorum() && m.Disk.State != Sound:
 		return false // a rejoin issues the certificates that are missing, and checks the others first
 	}
@@ -120,7 +122,7 @@ func (s *scene) leaveToPerson(hindered []Master, first host.Cause) Choice {
 	}
 	hasData := best.Disk.State == Sound || best.Disk.State == Damaged
 	switch {
-	case (hasData || first.ID == host.Plaintext) && !mayEndWithNewData(first),
+	case (hasData || first.ID == host.Plaintext || first.ID == v2Content) && !s.mayEndWithNewData(first),
 		hasData && !s.hasQuorum() && s.isOvertaken(best):
 		return refusal(found, removeCause)
 	case hasData && !s.hasQuorum():
@@ -186,25 +188,15 @@ func (s *scene) refuseIfUnread(c Choice) Choice {
 	if len(on) == 0 || s.Insists || s.Point != "" || (c.Action.Weight() <= Start.Weight() && !isRelease) {
 		return c
 	}
-	m, plan := on[0], s.unreadPlan()
-	switch {
+	switch plan := s.unreadPlan(); {
 	case plan != "" && s.store.isUnread():
 		return refusal(c.Found+" The repair needs the store, which cannot be read: "+s.store.problem()+".",
 			hint.F("%s; then type this command again", s.store.repair())).because(c.Causes)
 	case plan != "":
 		return refusal(c.Found+" A plan may be unfinished, and cannot be read: "+plan+".",
 			hint.F("type this command again; if the plan stays unreadable: {steward plan list}"))
-	case c.Action == Rejoin && m.Disk.State != NoData && m.Disk.SurplusStatus.IsUnread() && !s.isOverruled(m):
-		c = refusal(c.Found+" "+m.Disk.describeUncompared(), hint.F("type this command again; "+
-			"to give up the data there all the same: {steward recover --wiped %s}", m.Self.Label()))
-		c.Patience = electionTime
 	}
 	return c
-}
-
-func (d Disk) describeUncompared() string {
-	return fmt.Sprintf("%s may have writes that the cluster lacks, and could not be compared: %s.", d.Dir,
-		d.SurplusStatus.Reason())
 }
 
 // refuseWithoutKits is for a machine whose next step depends on the node kits.

@@ -43,7 +43,11 @@ var causes = []situation{
 	{name: "and a restore", states: []state{wiped}, differs: obstructed, want: Refuse, says: "port is taken"},
 	{name: "unless overruled", states: oneLost, differs: obstructed, wishes: Wishes{Wiped: []string{"m1"}}, want: Rejoin},
 	{name: "or a point is named", states: []state{wiped}, differs: obstructed, wishes: Wishes{Point: "x"}, want: Rewind},
-	{name: "a cluster that works", states: healthy, differs: obstructed, want: Nothing},
+	{name: "a cluster that works", states: healthy, differs: obstructed, want: Refuse, says: "would not start again"},
+	{
+		name: "a rejoin would get the same v2 keys", states: oneDown, wishes: tried(Start), want: Refuse,
+		differs: ended(&host.Cause{Kind: host.OfSurroundings, ID: v2Content}), says: "type this command again[]",
+	},
 	{name: "a rejoin issues certificates", states: oneLost, differs: lacksKey, want: Rejoin},
 	{name: "a restore does not", states: []state{wiped}, differs: lacksKey, want: Refuse, says: "key is missing"},
 	{

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 )
 
@@ -162,6 +163,8 @@ type Side struct {
 	Alarms   []string `json:"alarms,omitempty"`
 	// V2Keys reports that a member serves keys of the v2 API.
 	V2Keys bool `json:"v2_keys,omitempty"`
+	// IsBreak reports that they do not continue the store, which was read before they were asked.
+	IsBreak bool `json:"break,omitempty"`
 
 	// listed is the entry of a single member as etcd has it, if Voters has another.
 	listed Member
@@ -169,6 +172,9 @@ type Side struct {
 
 // Has reports whether a member answers on the side.
 func (side Side) Has(m Member) bool { return has(side.Members, m) }
+
+// list returns the member list.
+func (side Side) list() []Member { return slices.Concat(side.Voters, side.Learners) }
 
 // The states of a disk.
 const (
@@ -200,6 +206,8 @@ type Disk struct {
 	Surplus string `json:"surplus,omitempty"`
 	// SurplusStatus is absent also if no running cluster has the disk's ID.
 	SurplusStatus fact.Status `json:"surplus_status,omitzero"`
+	// Dispensable is why it may give way to the running cluster, as far as its own master can tell.
+	Dispensable disk.Reason `json:"dispensable,omitempty"`
 	// Unchecked is the error of the check, or of its thorough part.
 	Unchecked string `json:"unchecked,omitempty"`
 	// RightOwner is etcd's user and group, if the data belongs to another user and etcd cannot write it.
@@ -244,7 +252,7 @@ type Store struct {
 	ClientURLs []string `json:"client_urls,omitempty"`
 	// Recording reports that some master has added to the change log a moment ago.
 	Recording bool `json:"recording,omitempty"`
-	// Break is set if the running cluster does not continue the store.
+	// Break is set if the store has a history behind a break, which waits for a person.
 	Break bool `json:"break,omitempty"`
 	// Clusters say how any data stands to the store.
 	Clusters timeline.Clusters `json:"clusters,omitempty"`

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
 )
 
 // AtStart is [Choose] without a person, for a member whose etcd is about to start. It returns [Start],
@@ -113,6 +114,12 @@ func (p Pod) joinUnasked(quorums []Side) Choice {
 	}
 	c := p.join(side)
 	stake := p.Disk.stake(side)
+	switch p.Disk.State { //nolint:exhaustive // an empty one has its reason
+	case Sound:
+		c.Why = disk.Contained
+	case Damaged:
+		c.Why = disk.Damaged
+	}
 	if c.Action != Rejoin || stake == "" {
 		return c
 	}
@@ -138,8 +145,9 @@ func (p Pod) awaitOneCluster(one, other string) Choice {
 func (p Pod) join(side Side) Choice {
 	s := newScene([]Master{p.Master}, Wishes{})
 	c := s.rejoining(side, p.Master)
+	c.Why = disk.Accepted // [Pod.joinUnasked] needs another reason
 	if p.Disk.State == NoData {
-		c.Found = fmt.Sprintf("%s has no data in %s.", p.Host, p.Disk.Dir)
+		c.Found, c.Why = fmt.Sprintf("%s has no data in %s.", p.Host, p.Disk.Dir), disk.Unused
 	}
 	c.Does = fmt.Sprintf("Join at %s, with the data of %s.", p.Self.PeerURL, list(labels(side.Members)))
 	entry, isListed := find(slices.Concat(side.Voters, side.Learners), Member{Name: p.Self.Name})

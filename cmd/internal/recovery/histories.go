@@ -76,21 +76,33 @@ func (s *scene) isChosen(r rival) bool {
 
 // settle returns the only history, or the one that the person has chosen. Otherwise it returns the question.
 func (s *scene) settle(rivals []rival, found string) (rival, *Choice) {
-	if len(rivals) == 1 {
+	chosen := slices.DeleteFunc(slices.Clone(rivals), func(r rival) bool { return !s.isChosen(r) })
+	// "survivor" is the best disk of one cluster, and does not choose among several.
+	isOfOther := func(r rival) bool {
+		return s.Use == UseSurvivor && r.master.Disk.Cluster != chosen[0].master.Disk.Cluster
+	}
+	switch {
+	case len(rivals) == 1:
 		return rivals[0], nil
+	case len(chosen) > 0 && !slices.ContainsFunc(chosen, isOfOther):
+		return chosen[0], nil
 	}
-	i := slices.IndexFunc(rivals, s.isChosen)
-	if i >= 0 {
-		return rivals[i], nil
-	}
-	ask := &Choice{
+	return rival{}, new(s.ask(rivals, found))
+}
+
+func (s *scene) ask(rivals []rival, found string) Choice {
+	c := Choice{
 		Order: Order{Action: AskHistory}, Found: found,
 		Loses: "Histories are never merged. The others stay in the store, or in renamed directories.",
 	}
 	for _, r := range rivals {
-		ask.Histories = append(ask.Histories, s.describe(r))
+		c.Histories = append(c.Histories, s.describe(r))
+		if m := r.master; m != nil && s.hasQuorum() && m.Disk.SurplusStatus.IsUnread() {
+			c.Found += " " + m.Disk.describeUncompared()
+			c.Patience = electionTime
+		}
 	}
-	return rival{}, ask
+	return c
 }
 
 // recommending names the commonest accident: a single member has started without its data.
@@ -102,6 +114,10 @@ func (s *scene) recommending(ask Choice, rivals []rival) Choice {
 	m := s.masterOf(side.Members[0])
 	current := s.store.Clusters.Of(s.store.Cluster)
 	switch {
+	case s.store.Recording && len(slices.DeleteFunc(slices.Clone(s.store.Members), side.Has)) > 0:
+		ask.Found += " Other masters have stored changes a moment ago. If their cluster still works, open the " +
+			"network, and choose nothing."
+		return ask
 	case m != nil && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)) && m.Disk.Founded.After(current.Since):
 		ask.Found = fmt.Sprintf("etcd on %s started empty at %s. The store has the data from before.", m.Host,
 			term.Time(m.Disk.Founded))
@@ -141,50 +157,36 @@ func (s *scene) claims() []rival {
 	return []rival{{side: &s.sides[slices.IndexFunc(s.sides, func(side Side) bool { return side.Quorum })]}}
 }
 
-// rivalsOf adds to the running sides what they may have lost: other members' data, and the store's.
+// rivalsOf adds to the running sides what they may have lost: other members' data, and the store's. One
+// question then has all that an answer gives up.
 func (s *scene) rivalsOf(claims []rival) []rival {
 	all := slices.Clone(claims)
-	isKept := func(d timeline.ClusterData) bool {
-		replaces := func(c rival) bool { return s.supersedes(*c.side, d) }
-		return slices.ContainsFunc(claims, replaces)
+	isKept := func(is func(kept Side) bool) bool {
+		return slices.ContainsFunc(claims, func(c rival) bool { return is(*c.side) })
 	}
-	for i := range s.sides {
-		side := &s.sides[i]
-		if !side.Quorum && !isKept(side.data()) {
-			all = append(all, rival{side: side})
+	for i, side := range s.sides {
+		if !side.Quorum && !isKept(func(kept Side) bool { return s.whySideGivesWay(side, kept) != "" }) {
+			all = append(all, rival{side: &s.sides[i]})
 		}
 	}
-	progress := byProgress(s.masters)
-	for i := range progress {
-		m := &progress[i]
-		isStopped := m.Disk.State != NoData && s.sideOf(m.Self) == nil
-		if isStopped && (m.Disk.Surplus != "" || !isKept(m.Disk.data())) {
-			all = append(all, rival{master: m})
+	for _, m := range byProgress(s.masters) {
+		givesWay := func(kept Side) bool {
+			mayStart := m.Disk.belongs(kept) && m.Disk.Revision <= kept.Revision
+			return mayStart || s.whyGivesWay(m, kept) != ""
+		}
+		isRead := m.Disk.State != NotChecked && s.sideOf(m.Self) == nil
+		if isRead && !isKept(givesWay) {
+			all = append(all, rival{master: &m})
 		}
 	}
-	continuesStore := func(c rival) bool { return !s.isForeignToStore(*c.side) }
 	isEmpty := claims[0].side.Revision == firstRevision && s.store.Revision > firstRevision
-	if s.isBroken() || isEmpty || (len(claims) > 1 && !slices.ContainsFunc(claims, continuesStore)) {
+	isLacking := !isKept(func(kept Side) bool {
+		return !s.isBroken(kept) && (len(claims) == 1 || !s.isForeignToStore(kept))
+	})
+	if isEmpty || isLacking {
 		all = append(all, rival{})
 	}
 	return all
-}
-
-// supersedes reports whether nobody would want some data instead of a side's: it is the side's own past, it
-// has no key, or a restore or a person has put the side in its place.
-func (s *scene) supersedes(side Side, d timeline.ClusterData) bool {
-	isOwn := d.Cluster == "" || (d.Cluster == side.Cluster && d.Revision <= side.Revision)
-	isAccepted := d.Cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
-	isEmpty := d.Revision > 0 && d.Revision <= firstRevision
-	// A restore long ago has left its bump too. So where there is a store, that must know of the restore.
-	isRestored := !s.store.Configured || s.isJustRestored() ||
-		s.store.Clusters.Judge(side.data()).Relation == timeline.RelationContinues
-	// etcd derives IDs from its settings, so a cluster that was set up anew can look like a replaced one.
-	founded := s.store.Clusters.Judge(timeline.ClusterData{Cluster: d.Cluster, Founded: d.Founded})
-	hasReplacedID := s.store.Clusters.Of(d.Cluster).Relation == timeline.RelationReplaced
-	isLater := hasReplacedID && founded.Relation == timeline.RelationOther
-	isReplaced := isAccepted || (isRestored && probe.DataReplaces(side.Revision, d.Revision))
-	return isOwn || isEmpty || (isReplaced && !isLater)
 }
 
 // isReplaced reports whether a disk may be passed over without a question, while no cluster works.
@@ -214,9 +216,11 @@ func (s *scene) differs(side Side) bool {
 	})
 }
 
-// isBroken reports whether the running cluster contradicts the store. After a restore, new machines see that
+// isBroken reports whether a side contradicts the store. After a restore, new machines see that
 // until the master that planned it has joined the roster.
-func (s *scene) isBroken() bool { return s.store.Break && !s.isJustRestored() }
+func (s *scene) isBroken(side Side) bool {
+	return (s.store.Break || side.IsBreak) && !s.isJustRestored()
+}
 
 func (s *scene) isJustRestored() bool {
 	return slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })

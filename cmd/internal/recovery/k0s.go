@@ -71,14 +71,14 @@ func (s *scene) serves(m Master) bool {
 // isApart reports whether a controller's data is not that of the cluster in the store, nor restored from it.
 // Without data, k0s begins a cluster of one, which on the first controller even has the old ID.
 func (s *scene) isApart(m Master) bool {
-	voters := m.Disk.Voters
+	voters, isBreak := m.Disk.Voters, s.store.Break
 	if side := s.sideOf(m.Self); side != nil {
-		voters = side.Voters
+		voters, isBreak = side.Voters, isBreak || side.IsBreak
 	}
 	isBehind := s.store.Revision > max(m.Disk.Revision, m.Disk.Reach)
 	isAlone := len(voters) == 1 && len(s.store.Members) > 1
 	isOther := m.Disk.Cluster != "" && s.store.Cluster != "" && m.Disk.Cluster != s.store.Cluster
-	return (isAlone || isOther) && (isBehind || s.store.Break) &&
+	return (isAlone || isOther) && (isBehind || isBreak) &&
 		!probe.DataReplaces(m.Disk.Revision, s.store.Revision)
 }
 

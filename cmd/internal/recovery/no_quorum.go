@@ -107,6 +107,7 @@ func (s *scene) regain(cluster string, voters []Member, disks []Master) (Choice,
 	for _, v := range voters {
 		side, m := s.sideOf(v), s.masterOf(v)
 		switch {
+		case m == nil && s.isGivenUp(v) && s.Use != "": // the person has preferred other data
 		case side != nil && (cluster == "" || side.Cluster == cluster):
 			running = append(running, v)
 		case m != nil && m.Disk.State == InUse && m.Disk.Cluster == cluster:
@@ -259,16 +260,6 @@ func (s *scene) survive(m Master, voters []Member) Choice {
 	case m.Disk.State == Sound && len(voters) == 1:
 		c.Reason = "the only member does not start, or lacks stored writes"
 		c = c.because(appendCause(nil, m, m.Ended))
-	}
-	if outside, isRefused := s.refuseOutsiders(c, m, voters); isRefused {
-		return outside
-	}
-	// The end of a log can be read only while its etcd is stopped.
-	running := s.where(func(other Master) bool { return other.Running && !s.tried(Stop, other.Host) })
-	if len(s.masters) > 1 && len(running) > 0 {
-		c.Order = Order{Action: Stop}
-		others := s.where(func(o Master) bool { return o.Disk.State != NoData && o.Host != m.Host })
-		c.On = append(c.On, hosts(others)...)
 	}
 	return c
 }

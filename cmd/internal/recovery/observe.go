@@ -141,9 +141,9 @@ func sidesAmong(v *probe.View, answers []*probe.Answer) (all []Side) {
 	// Members that listen only on loopback, or behind a firewall, work although they do not answer here.
 	standings := v.Standings()
 	for id, standing := range standings {
-		i := slices.IndexFunc(first.Voters, func(m Member) bool { return m.ID == ID(id) })
-		if i >= 0 && first.Quorum && standing.IsHidden() && answers[0].ClusterID == v.Agreed().ClusterID {
-			first.Members = append(first.Members, first.Voters[i])
+		m, isListed := find(first.list(), Member{ID: ID(id)})
+		if isListed && first.Quorum && standing.IsHidden() && answers[0].ClusterID == v.Agreed().ClusterID {
+			first.Members = append(first.Members, m)
 		}
 	}
 	return all
@@ -203,6 +203,11 @@ func (s *scene) place(side Side, seenBy Master) {
 	case !slices.ContainsFunc(side.Members, isPlaced) && !s.isUnrelated(side):
 		s.sides = append(s.sides, side)
 	}
+	// Only one master may be able to tell, as by the date at which its member began empty.
+	for i, placed := range s.sides {
+		isSame := isOfCluster(placed) && side.isAmong(placed.Members)
+		s.sides[i].IsBreak = placed.IsBreak || (isSame && side.IsBreak)
+	}
 }
 
 func count(sides []Side, is func(Side) bool) int {
@@ -227,6 +232,9 @@ func (side Side) joined(other Side) Side {
 	}
 	unseen := slices.DeleteFunc(slices.Clone(other.Members), side.Has)
 	side.Members = slices.Concat(side.Members, unseen)
+	if len(side.Learners) < len(other.Learners) {
+		side.Learners = other.Learners
+	}
 	side.Revision = max(side.Revision, other.Revision)
 	side.V2Keys = side.V2Keys || other.V2Keys
 	return side

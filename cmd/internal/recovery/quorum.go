@@ -55,10 +55,10 @@ func (s *scene) adopt(side Side) (Choice, bool) {
 		return Choice{}, false
 	}
 	isPreferred := isSeparate && s.isChosen(rival{side: &side}) && s.isForeignToStore(side)
-	isDue := s.isBroken() || isPreferred
+	isDue := s.isBroken(side) || isPreferred
 	if s.tried(Adopt, able[0].Host) {
 		// The daemon of a rival can break the history anew, until its master has rejoined.
-		isDue = s.isBroken() && s.Tried[len(s.Tried)-1].Action != Adopt
+		isDue = s.isBroken(side) && s.Tried[len(s.Tried)-1].Action != Adopt
 	}
 	if !isDue {
 		return Choice{}, false
@@ -72,8 +72,7 @@ func (s *scene) adopt(side Side) (Choice, bool) {
 
 // belongs reports whether a disk is that of a member of a side's cluster.
 func (d Disk) belongs(side Side) bool {
-	isIt := func(m Member) bool { return m.ID == d.Member }
-	isListed := slices.ContainsFunc(side.Voters, isIt) || slices.ContainsFunc(side.Learners, isIt)
+	isListed := slices.ContainsFunc(side.list(), func(m Member) bool { return m.ID == d.Member })
 	return d.Cluster == side.Cluster && isListed && d.Surplus == ""
 }
 
@@ -208,7 +207,7 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 		Order: Order{
 			Action: Rejoin, Member: Member{Name: m.Self.Name, PeerURL: peerURL, ID: entry.ID},
 			Endpoints: side.endpoints(m.Self),
-			SetAside:  isStranger || s.isChosen(rival{side: &side}),
+			SetAside:  isStranger,
 		},
 		On:   []string{m.Host},
 		Does: fmt.Sprintf("Make %s a member again, with the data of %s.", m.Host, list(labels(side.Members))),
@@ -323,27 +322,16 @@ func (s *scene) startAdded() (Choice, bool) {
 }
 
 func (s *scene) startingAdded(side Side, entry Member, m Master) Choice {
-	d, others := m.Disk, list(labels(side.Members))
-	found := fmt.Sprintf("%s was added to the cluster on %s, which has no quorum until that member starts.",
-		m.Host, others)
-	reach := max(d.Revision, d.Reach)
-	mayBeAhead := reach == 0 || reach > side.Revision // a revision that is unknown is 0
-	isOther := d.Cluster != side.Cluster && !s.supersedes(side, d.data())
-	mayHaveKeys := d.State != NoData && reach != firstRevision
-	if mayHaveKeys && (mayBeAhead || isOther) && !s.isGivenUp(m.Self) && !s.isChosen(rival{side: &side}) {
-		return Choice{
-			Order: Order{Action: AskHistory}, Found: found + " Its disk may have writes that the cluster lacks.",
-			Histories: []History{s.describe(rival{side: &side}), s.describe(rival{master: &m})},
-		}
-	}
+	others := list(labels(side.Members))
 	c := Choice{
 		Order: Order{Action: StartAdded, Member: entry, Members: side.Voters}, On: []string{m.Host},
-		Found: found,
-		Does:  fmt.Sprintf("Start etcd on %s as that member, with the data of %s.", m.Host, others),
+		Found: fmt.Sprintf("%s was added to the cluster on %s, which has no quorum until that member starts.",
+			m.Host, others),
+		Does: fmt.Sprintf("Start etcd on %s as that member, with the data of %s.", m.Host, others),
 	}
-	c.Member.Name = m.Self.Name
-	if d.State != NoData {
-		c.Loses = fmt.Sprintf("Whatever only %s has stays there, under another name.", d.Dir)
+	c.Member.Name, s.kept = m.Self.Name, &side
+	if m.Disk.State != NoData {
+		c.Loses = fmt.Sprintf("Whatever only %s has stays there, under another name.", m.Disk.Dir)
 	}
 	return c
 }
@@ -360,25 +348,6 @@ func hostOf(label string) string {
 		return label
 	}
 	return cmp.Or(u.Hostname(), label)
-}
-
-// refuseOutsiders comes before a restore stops anything. Its plan would refuse members that still answer and
-// take no part.
-func (s *scene) refuseOutsiders(c Choice, best Master, voters []Member) (Choice, bool) {
-	outsiders := slices.DeleteFunc(slices.Clone(voters), func(v Member) bool {
-		return !slices.Contains(c.Gone, v.Label()) || s.masterOf(v) != nil || s.told(v).Cluster == ""
-	})
-	if len(outsiders) == 0 {
-		return Choice{}, false
-	}
-	names := labels(outsiders)
-	flags := s.answers(names...)
-	if c.Use != "" {
-		flags = append(flags, "--use", best.Self.Label())
-	}
-	return refusal(fmt.Sprintf("%s etcd still runs on %s, which would take no part in the restore.", c.Found, list(names)),
-		hint.F("to do everything from here: {steward recover --ssh HOSTS}; or stop etcd on %s, then: {steward recover %s}",
-			list(names), flags)), true
 }
 
 // answers returns the flags that repeat what the person has said of silent masters, and give up some more.

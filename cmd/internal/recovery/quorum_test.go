@@ -3,6 +3,8 @@ package recovery
 import (
 	"strings"
 	"testing"
+
+	"etcd-steward/internal/host/disk"
 )
 
 // halfForced has m1 forced into a cluster of its own at revision 110, with m2 added. m2 has its old disk.
@@ -26,15 +28,16 @@ func TestAddedVoterAsks(t *testing.T) {
 		wishes   Wishes
 		want     Action
 	}{
-		"the disk is behind":         {revision: 100, want: StartAdded},
-		"the disk is ahead":          {revision: 120, want: AskHistory},
-		"its log is ahead":           {revision: 100, differs: func(d *Disk) { d.Reach = 120 }, want: AskHistory},
-		"the disk has no revision":   {differs: func(d *Disk) { d.State = InUse }, want: AskHistory},
-		"the cluster tells none":     {isMute: true, revision: 120, want: AskHistory},
-		"the cluster is chosen":      {isMute: true, revision: 120, wishes: Wishes{Use: "m1"}, want: StartAdded},
-		"the disk is given up":       {isMute: true, revision: 120, wishes: Wishes{Wiped: []string{"m2"}}, want: StartAdded},
-		"the disk never had a key":   {isMute: true, revision: firstRevision, want: StartAdded},
-		"there is nothing to rename": {isMute: true, differs: func(d *Disk) { *d = Disk{State: NoData} }, want: StartAdded},
+		"the disk is behind":           {revision: 100, want: AskHistory},
+		"it has only start-up objects": {revision: 9, differs: func(d *Disk) { d.Dispensable = disk.Unused }, want: StartAdded},
+		"the disk is ahead":            {revision: 120, want: AskHistory},
+		"its log is ahead":             {revision: 100, differs: func(d *Disk) { d.Reach = 120 }, want: AskHistory},
+		"the disk has no revision":     {differs: func(d *Disk) { d.State = InUse }, want: AskHistory},
+		"the cluster tells none":       {isMute: true, revision: 120, want: AskHistory},
+		"the cluster is chosen":        {isMute: true, revision: 120, wishes: Wishes{Use: "m1"}, want: StartAdded},
+		"the disk is given up":         {isMute: true, revision: 120, wishes: Wishes{Wiped: []string{"m2"}}, want: StartAdded},
+		"the disk never had a key":     {isMute: true, revision: firstRevision, want: StartAdded},
+		"there is nothing to rename":   {isMute: true, differs: func(d *Disk) { *d = Disk{State: NoData} }, want: StartAdded},
 	} {
 		p := halfForced(x.isMute, x.revision)
 		m := p.factsOf(p.machine("m2"))

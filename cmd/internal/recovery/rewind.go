@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
 
@@ -56,11 +57,29 @@ func (s *scene) alreadyRestored() *Restoration {
 			return r
 		}
 	}
+	return s.restoredWithoutThis()
+}
+
+// restoredWithoutThis is for a file that a person names on each master in turn, without a store. A peer has
+// restored it, if that runs a newer cluster which has left this master out.
+func (s *scene) restoredWithoutThis() *Restoration {
+	m := s.masters[0]
+	for _, side := range s.sides {
+		isLeftOut := side.isAmong(m.Disk.Voters) && !has(side.list(), m.Self)
+		if s.HasFile && s.Point != "" && !s.store.Configured && side.Quorum && isLeftOut &&
+			side.Cluster != m.Disk.Cluster && probe.DataReplaces(side.Revision, m.Disk.Revision) {
+			return &Restoration{Cluster: side.Cluster}
+		}
+	}
 	return nil
 }
 
 // describe says why the person's point is not restored again. flags ask for that point.
 func (r Restoration) describe(flags []string) hint.Text {
+	if r.Revision == 0 {
+		return hint.F("Another master was restored already. Its data was NOT COMPARED with this file. To restore anew, "+
+			"and lose the writes since: {steward restore plan %s}", flags)
+	}
 	return hint.F("The point was already restored at %s, as revision %d, and is not restored twice. To restore anew, "+
 		"and lose the writes since: {steward restore plan %s}", term.Time(r.Done), r.Revision, flags)
 }
@@ -82,13 +101,40 @@ func (s *scene) restoreNamedPoint() (Choice, bool) {
 		Order: Order{Action: Rewind, Gone: s.Gone}, On: []string{s.planner().Host},
 		Found: "You have asked for " + s.Point + ".", Does: "Restore all masters. The plan shows what that loses.",
 	}
-	if !s.store.Configured { // no other machine can take part in the plan
-		c.Gone = slices.Concat(s.Gone, s.Wiped)
-	}
-	if len(s.Gone) > 0 && !s.Mapped {
+	switch {
+	case !s.store.Configured && !s.HasFile:
+		return refusal(fmt.Sprintf("You have asked for %s, but no store is configured on %s.", s.Point, list(hosts(s.masters))),
+			hint.F("type it on a master; or: {steward recover --ssh HOSTS %s}; on a new machine, add --card-file FILE",
+				s.PointFlags)), true
+	case !s.store.Configured:
+		return s.restoreAlone(c), true
+	case len(s.Gone) > 0 && !s.Mapped:
 		c.Members = s.withoutGone(Voters(s.masters))
 	}
 	return c, true
+}
+
+// restoreAlone restores a file on one master, since the others could take part only through a store. While
+// the cluster works, it removes them first: their etcds then end, and cannot form that cluster again.
+func (s *scene) restoreAlone(c Choice) Choice {
+	m := s.planner()
+	others, side := Voters(s.masters), s.sideOf(m.Self)
+	works := side != nil && side.Quorum && has(side.Voters, m.Self)
+	if works {
+		others = slices.Concat(side.list(), s.remembered())
+	}
+	names := slices.Compact(labels(slices.DeleteFunc(slices.Clone(others), m.Self.is)))
+	c.Gone = slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, s.Gone, s.Wiped))))
+	if len(names) > 0 {
+		c.Does = "Restore " + m.Host + ". The other masters join afterwards. The plan shows what that loses."
+	}
+	if !works || len(names) == 0 || s.Mapped {
+		return c
+	}
+	c.Removes = names
+	c.Does = fmt.Sprintf("Remove %s from the cluster, and restore %s. They join again afterwards. The plan shows "+
+		"what that loses.", list(names), m.Host)
+	return s.askForLogin(c)
 }
 
 // isAskedFor reports whether the person's point is that of an open restore.

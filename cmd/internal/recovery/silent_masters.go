@@ -15,7 +15,7 @@ func (s *scene) leaderless(alive []Member, disks []Master) Choice {
 	if len(causes) > 0 && causes[0].Rank < host.RankOther {
 		next = removeCause
 	}
-	isCurable := len(causes) == 0 || causes[0].Rank >= host.RankOther || mayEndWithNewData(causes[0])
+	isCurable := len(causes) == 0 || causes[0].Rank >= host.RankOther || s.mayEndWithNewData(causes[0])
 	if len(disks) > 0 && isCurable && !s.isOvertaken(disks[0]) {
 		next = hint.F("%s; to restore all from one disk: {steward recover --use %s}", next, disks[0].Self.Label())
 	}
@@ -52,7 +52,7 @@ func (s *scene) askSilent(silent []Member, found string) Choice {
 	case runsHere && slices.ContainsFunc(intact, s.mayRun): // there, the same rule would send the person back
 		return refusal(fmt.Sprintf("%s %s cannot be asked from here.", found, list(others)),
 			hint.F("repair the network, or start what is off, and type this command again; to compare all disks: "+
-				"{steward recover --ssh HOSTS}; to give up the data there: {steward recover %s}", s.answers(others...)),
+				"%s; to give up the data there: {steward recover %s}", s.onAllMasters(), s.answers(others...)),
 		).because(s.causes(intact))
 	case len(intact) > 0 && s.hasQuorum(): // that master may be waiting for this one in turn
 		c := s.leaveTo(others, fmt.Sprintf("%s So %s must come back first.", found, list(others)))
@@ -69,13 +69,19 @@ func (s *scene) askSilent(silent []Member, found string) Choice {
 				hostOf(m.PeerURL))
 		}
 	}
+	// That answer has no flag, so the hint is what would follow it.
+	answered := *s
+	answered.Intact = slices.Concat(s.Intact, names)
+	ifIntact := s.elsewhere("", names...)
+	if then, _ := answered.diagnose(); !then.Next.IsZero() {
+		ifIntact = then
+	}
 	return Choice{
 		Order: Order{Action: AskSilent}, Silent: names, Causes: s.causes(silent), Found: found,
 		Next: hint.F("if etcd runs there, open its ports in the firewall; "+
-			"if their disks still have etcd's data, on each: %s; "+
-			"if they have lost it, and will take part as empty machines: {steward recover %s}; "+
-			"to do without them: {steward recover --gone %s}", recoverThere, s.answers(names...),
-			joinFlag(slices.Concat(s.Gone, names))),
+			"name those that have lost their data, and will take part as empty machines: {steward recover %s}; "+
+			"to do without some: {steward recover --gone %s}; if all of them still have etcd's data, %s",
+			s.answers(names...), joinFlag(slices.Concat(s.Gone, names)), ifIntact.Next),
 	}
 }
 
@@ -102,8 +108,9 @@ func (s *scene) refuseStrangers(strangers []Member) Choice {
 	names := labels(strangers)
 	found := fmt.Sprintf("The cluster has no quorum. etcd on %s has the data of another cluster, as after a restore "+
 		"by hand.", list(names))
-	return refusal(found, hint.F("to see both histories, and choose: {steward recover --ssh HOSTS}; to keep the data "+
-		"here, %s; to keep the data there, stop etcd here, and %s", s.stopThen(names, names...), s.leaveTo(names, "").Next))
+	return refusal(found, hint.F("to see both histories, and choose: %s; to keep the data here, %s; "+
+		"to keep the data there, stop etcd here, and %s", s.onAllMasters(), s.stopThen(names, names...),
+		s.leaveTo(names, "").Next))
 }
 
 // stopThen has the person stop some members, and go on here without some others.
@@ -146,7 +153,7 @@ func (s *scene) compareByHand(intact []Member, disks []Master) Choice {
 	if len(mute) > 0 {
 		byHand = s.stopThen(labels(mute))
 	}
-	c.Next = hint.F("to have the disks compared: {steward recover --ssh HOSTS}; or %s", byHand)
+	c.Next = hint.F("to have the disks compared: %s; or %s", s.onAllMasters(), byHand)
 	return c
 }
 

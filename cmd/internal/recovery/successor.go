@@ -75,7 +75,7 @@ func (s *scene) isSuccessor(m Master) bool {
 
 // replacedBy returns the entry of the member list whose place a master takes; the zero value if none.
 func (s *scene) replacedBy(m Master, side Side) Member {
-	listed := slices.Concat(side.Voters, side.Learners)
+	listed := side.list()
 	entry, isListed := find(listed, m.Self)
 	if !isListed && s.isSuccessor(m) {
 		entry, _ = find(listed, Member{Name: s.Move.Old})

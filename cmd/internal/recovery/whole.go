@@ -23,44 +23,95 @@ func Works(m Member, sides []Side) bool {
 	})
 }
 
+// proofs are what "whole" means, in the order in which a person should hear of a lack. Each returns what is
+// missing. The rival of the store has been settled before: a side that is behind it never gets here.
+var proofs = []func(*scene, Side) (lack Choice, isLacking bool){
+	(*scene).proveMembers,  // each expected member works on the side
+	(*scene).proveOrigin,   // it has not begun in place of other data
+	(*scene).proveService,  // clients can connect, and health finds nothing critical
+	(*scene).provePeers,    // the members reach each other
+	(*scene).proveRestarts, // each one that this run reaches could start again
+}
+
 // judge ends a run. It compares the side that is kept with the cluster that the person has, since some
 // cluster with a quorum need not be that one.
 func (s *scene) judge(side Side) Choice {
-	absent := s.absent(side)
-	strays := slices.DeleteFunc(slices.Clone(absent), func(m Member) bool {
-		return s.sideOf(m) == nil || has(side.Voters, m)
-	})
-	critical, doubted, alarming := s.critical(), s.doubted(side), s.alarming()
-	switch {
-	case len(strays) < len(absent):
-		return s.lacking(side, absent)
-	case len(strays) > 0:
-		names := labels(strays)
-		c := s.elsewhere(fmt.Sprintf("The cluster works, but etcd still runs with other data on %s.", list(names)), names...)
-		c.Next = hint.F("to make it a member again, %s; or stop and disable etcd there", c.Next)
-		return c
-	case len(doubted) > 0:
-		return s.refuseDoubted(doubted)
-	case len(alarming) > 0 && alarming[0].Kind == host.OfMount:
-		return refusal("The cluster works, but not on the data of its machine.", removeCause).because(alarming)
-	case slices.ContainsFunc(alarming, func(c host.Cause) bool { return c.ID == host.Saturated }):
-		return refusal("The cluster has a quorum, but new clients cannot connect.", removeCause).because(alarming)
-	case critical != nil:
-		f := critical.Findings[0]
-		c := refusal(fmt.Sprintf("All members work, but health finds %s on %s: %s.", f.Kind, critical.Host, f.Text),
-			worstAdvice(*critical)).because(alarming)
-		if len(s.Tried) > 0 {
-			c.Patience = settlingTime
+	for _, prove := range proofs {
+		if lack, isLacking := prove(s, side); isLacking {
+			return lack
 		}
-		if len(s.Tried) > 0 && f.Kind == health.HistoryBreak { // the store's note of a stray etcd must expire
-			c.Patience += timeline.LiveGrace
-		}
-		return c
-	case side.Revision == firstRevision && s.store.isUnread():
-		return refusal("The cluster works, but has never had a key. The store may have more, and cannot be read: "+
-			s.store.problem()+".", s.store.repair())
 	}
-	return Choice{Order: Order{Action: Nothing}, Found: s.describeWhole(side), Causes: alarming}
+	return Choice{Order: Order{Action: Nothing}, Found: s.describeWhole(side), Causes: s.alarming()}
+}
+
+func (s *scene) proveMembers(side Side) (Choice, bool) {
+	absent := s.absent(side)
+	isMissing := func(m Member) bool { return s.sideOf(m) == nil || has(side.list(), m) }
+	if slices.ContainsFunc(absent, isMissing) {
+		return s.lacking(side, absent), true
+	}
+	names := labels(absent)
+	c := s.elsewhere(fmt.Sprintf("The cluster works, but etcd still runs with other data on %s.", list(names)), names...)
+	c.Next = hint.F("to make it a member again, %s; or stop and disable etcd there", c.Next)
+	return c, len(absent) > 0
+}
+
+func (s *scene) proveOrigin(side Side) (Choice, bool) {
+	doubted, alarming := s.doubted(side), s.alarming()
+	switch {
+	case len(doubted) > 0:
+		return s.refuseDoubted(doubted), true
+	case len(alarming) > 0 && alarming[0].Kind == host.OfMount:
+		return refusal("The cluster works, but not on the data of its machine.", removeCause).because(alarming), true
+	}
+	return refusal("The cluster works, but has never had a key. The store may have more, and cannot be read: "+
+		s.store.problem()+".", s.store.repair()), side.Revision == firstRevision && s.store.isUnread()
+}
+
+func (s *scene) proveService(Side) (Choice, bool) {
+	critical, alarming := s.critical(), s.alarming()
+	switch {
+	case slices.ContainsFunc(alarming, func(c host.Cause) bool { return c.ID == host.Saturated }):
+		return refusal("The cluster has a quorum, but new clients cannot connect.", removeCause).because(alarming), true
+	case critical == nil:
+		return Choice{}, false
+	}
+	f := critical.Findings[0]
+	c := refusal(fmt.Sprintf("All members work, but health finds %s on %s: %s.", f.Kind, critical.Host, f.Text),
+		worstAdvice(*critical)).because(alarming)
+	if len(s.Tried) > 0 {
+		c.Patience = settlingTime
+	}
+	if len(s.Tried) > 0 && f.Kind == health.HistoryBreak { // the store's note of a stray etcd must expire
+		c.Patience += timeline.LiveGrace
+	}
+	return c, true
+}
+
+// provePeers heeds what any one master has found of another. A leader needs only one direction, so the fault
+// can stay hidden until the next election.
+func (s *scene) provePeers(side Side) (Choice, bool) {
+	for _, m := range s.masters {
+		for _, other := range side.Members {
+			isFound := func(f health.Finding) bool {
+				return f.Kind == health.PeerUnreachable && f.MemberID == other.ID
+			}
+			isCutOff := slices.ContainsFunc(m.Findings, isFound) || m.reachesNoPeerPort([]Member{other})
+			if isCutOff && side.Has(m.Self) && !m.Self.is(other) {
+				c := refusal(fmt.Sprintf("The cluster works, but %s does not reach %s at %s.", m.Host, other.Label(),
+					other.PeerURL), hint.Plain("open that port in the firewall, and type this command again"))
+				c.Patience = electionTime
+				return c, true
+			}
+		}
+	}
+	return Choice{}, false
+}
+
+func (s *scene) proveRestarts(side Side) (Choice, bool) {
+	failing := s.where(func(m Master) bool { return m.Obstacle != nil && side.Has(m.Self) })
+	found := fmt.Sprintf("The cluster works, but etcd on %s would not start again.", list(hosts(failing)))
+	return refusal(found, removeCause).because(ranked(ownCauses(failing))), len(failing) > 0
 }
 
 // WholeCluster begins the sentence of [Nothing].
@@ -112,11 +163,11 @@ func (s *scene) describeRemoved(side Side) string {
 		"type this on each.", list(labels(removed)))
 }
 
-// absent returns the members that are expected on a side, and are not on it: its voters, its former ones,
+// absent returns the members that are expected on a side, and are not on it: its own, its former voters,
 // those of the masters that this run reaches, and peers that serve other data. A peer that only lingers in
 // etcd's settings is not expected.
 func (s *scene) absent(side Side) (all []Member) {
-	expected := slices.Concat(side.Voters, s.formerOf(side))
+	expected := slices.Concat(side.list(), s.formerOf(side))
 	for _, m := range s.masters {
 		if m.Self != (Member{}) {
 			expected = append(expected, m.Self)
@@ -180,7 +231,7 @@ func (s *scene) distinct(members []Member) (all []Member) {
 // addFormerVoters adds the voters that a later look must still expect, although no member list has them.
 func (s *scene) addFormerVoters(c Choice) Choice {
 	former := s.remembered()
-	if s.kept != nil {
+	if s.kept != nil && s.kept.Quorum {
 		former = slices.DeleteFunc(s.formerOf(*s.kept), s.kept.Has)
 	}
 	switch {
@@ -188,7 +239,7 @@ func (s *scene) addFormerVoters(c Choice) Choice {
 		former = nil
 	case c.Action == Remove:
 		former = append(former, c.Member)
-	case (c.Action == Survive || (c.Action == Rewind && len(s.Wiped) > 0)) && !s.store.Configured:
+	case (c.Action == Survive || c.Action == Rewind) && !s.store.Configured:
 		former = append(former, Voters(s.masters)...)
 	}
 	c.Former = s.distinct(former)
@@ -203,13 +254,13 @@ func (s *scene) remembered() []Member {
 	return all
 }
 
-// removeGone removes a voter that the person does without.
+// removeGone removes a member that the person does without.
 func (s *scene) removeGone(side Side) (Choice, bool) {
-	i := slices.IndexFunc(side.Voters, func(v Member) bool { return s.isGone(v) && s.sideOf(v) == nil })
+	i := slices.IndexFunc(side.list(), func(v Member) bool { return s.isGone(v) && s.sideOf(v) == nil })
 	if i < 0 {
 		return Choice{}, false
 	}
-	v := side.Voters[i]
+	v := side.list()[i]
 	return Choice{
 		Order: Order{Action: Remove, Member: v, Endpoints: side.endpoints(v)},
 		On:    []string{s.planner().Host}, Found: v.Label() + " is gone.", Does: "Remove it from the cluster.",
@@ -221,6 +272,14 @@ func (s *scene) lacking(side Side, missing []Member) Choice {
 	names := labels(missing)
 	c := s.elsewhere(fmt.Sprintf("The cluster has a quorum, but lacks %s.", list(names)), names...)
 	c.Causes = ranked(append(s.alarming(), s.failedContacts(missing)...))
+	differing := slices.DeleteFunc(slices.Clone(missing), func(m Member) bool { return s.sideOf(m) == nil })
+	if len(differing) > 0 { // what ails the members that work is not the cause
+		c.Found += fmt.Sprintf(" The data of %s differs from the others'.", list(labels(differing)))
+		c.Causes = s.failedContacts(missing)
+	}
+	if len(differing) == len(missing) {
+		return c
+	}
 	if !slices.ContainsFunc(missing, s.mayRun) {
 		c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
 	} else if !slices.ContainsFunc(missing, s.isAlive) {
@@ -240,8 +299,12 @@ func (s *scene) lacking(side Side, missing []Member) Choice {
 // elsewhere sends the person to other masters, with the answers that those would ask for again.
 func (s *scene) elsewhere(found string, names ...string) Choice {
 	var flags []string
-	if s.Use != "" && s.hasQuorum() && len(s.sides) > 1 {
+	switch {
+	case s.Use != "" && s.hasQuorum() && len(s.sides) > 1:
 		flags = append(flags, "--use", s.Use)
+	case s.kept == nil || s.store.Configured:
+	case s.Restored, s.isPointRestored, s.isChosen(rival{side: s.kept}): // only a store could tell them
+		flags = append(flags, "--use", labels(s.kept.Members)[0])
 	}
 	said := s.Wishes
 	if s.store.Configured {

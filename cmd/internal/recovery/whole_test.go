@@ -14,6 +14,8 @@ import (
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fact"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 )
 
@@ -225,6 +227,39 @@ func TestWholeIsOneCluster(t *testing.T) {
 	}
 }
 
+// TestWholeNeedsEveryProof lets one master see one fault. No further master hides it, and without it the
+// cluster is whole at once.
+func TestWholeNeedsEveryProof(t *testing.T) {
+	t.Parallel()
+	next := func(m *Master) Member {
+		members := m.Sides[0].Members
+		return members[(slices.IndexFunc(members, m.Self.is)+1)%len(members)]
+	}
+	faults := []func(*Master){
+		obstructed, broken,
+		func(m *Master) { m.Sides[0].IsBreak = true },
+		func(m *Master) { m.Obstacle = &host.Cause{Kind: host.OfData, Text: "the database is missing"} },
+		func(m *Master) { m.Contacts = []Contact{{URL: next(m).PeerURL, Reply: NoReply}} },
+		func(m *Master) {
+			m.Findings = []health.Finding{{Kind: health.PeerUnreachable, MemberID: next(m).ID}}
+		},
+		func(m *Master) { m.Sides[0].Learners = []Member{{PeerURL: "https://m4:2380", ID: "4"}} },
+	}
+	seed := lab.Seed(t)
+	for i := range uint64(500) {
+		random := rand.New(rand.NewPCG(seed, i))
+		masters := newWorld(healthy...).look([]string{"m1", "m2", "m3"}[random.IntN(3):]...)
+		if c := Choose(masters, Wishes{}); c.Action != Nothing || c.Patience > 0 {
+			t.Fatalf("a sound cluster: %s: %s", c.Action, c.Found)
+		}
+		fault, on := random.IntN(len(faults)), random.IntN(len(masters))
+		faults[fault](&masters[on])
+		if c := Choose(masters, Wishes{}); c.Action == Nothing {
+			t.Fatalf("fault %d on master %d of %d: %s", fault, on+1, len(masters), c.Found)
+		}
+	}
+}
+
 func TestCopiedDirectoryIsNotStarted(t *testing.T) {
 	t.Parallel()
 	w := newWorld(oneDown...)
@@ -284,6 +319,10 @@ func TestBegunAnewIsNotStarted(t *testing.T) {
 		d.Member, d.Voters, d.Index = founders[i].ID, founders, 9
 		d.Revision, d.Reach = bump+2, bump+2
 	}
+	if c := Choose(masters, Wishes{}); c.Action != AskHistory {
+		t.Errorf("got %s, although they have a write", c.Action)
+	}
+	masters[1].Disk.Dispensable, masters[2].Disk.Dispensable = disk.Unused, disk.Unused
 	c := Choose(masters, Wishes{})
 	if c.Action != Survive || c.On[0] != "m1" {
 		t.Errorf("got %s on %v, want a restore from m1", c.Action, c.On)

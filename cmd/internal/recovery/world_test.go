@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/timeline"
 	"etcd-steward/internal/fact"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 )
 
@@ -151,6 +152,9 @@ func (w *world) factsOf(n *node) Master {
 		}
 	}
 	m.PlanStatus, m.Disk.SurplusStatus = none, none
+	if n.state == stopped && n.cluster == w.cluster && w.hasQuorum() {
+		m.Disk.Dispensable = disk.Contained
+	}
 	if n.state == damaged {
 		m.Disk.Damage = "a page is torn"
 	}

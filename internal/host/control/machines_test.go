@@ -280,7 +280,7 @@ func TestStaticPods(t *testing.T) {
 		"plan-1"); err != nil {
 		t.Fatal(err)
 	}
-	if aside, moved, err := disk.SetAside(m.Path(mem.DataDir), "x"); err != nil || !moved ||
+	if aside, moved, err := disk.SetAside(m.Path(mem.DataDir), "x", disk.Accepted); err != nil || !moved ||
 		!strings.HasSuffix(aside, "/etcd.bak-x") {
 		t.Errorf("set aside: %s, %v, %v", aside, moved, err)
 	}

@@ -83,11 +83,25 @@ func checkSuffix(dir, suffix string) error {
 	return nil
 }
 
+// A Reason is why a data directory may be set aside. A higher revision elsewhere is none.
+type Reason string
+
+// The reasons.
+const (
+	Unused    Reason = "unused"    // it is empty, or has only start-up objects
+	Damaged   Reason = "damaged"   // what can be read of it was compared with the data that takes its place
+	Contained Reason = "contained" // that data provably has its writes
+	Accepted  Reason = "accepted"  // a person has accepted the loss
+)
+
 // SetAside renames dir to dir + ".bak-" + suffix, durably, and returns the new name. A mount point cannot be
 // renamed: its content moves into its subdirectory "bak-" + suffix. If that name exists, an earlier call has
 // done the work: dir stays as it is, and moved is false. The same holds if dir is missing or empty; then
 // aside is "".
-func SetAside(dir, suffix string) (aside string, moved bool, err error) {
+func SetAside(dir, suffix string, why Reason) (aside string, moved bool, err error) {
+	if why == "" {
+		return "", false, fmt.Errorf("%s may have writes that exist nowhere else, and was left as it is", dir)
+	}
 	if err := checkSuffix(dir, suffix); err != nil {
 		return "", false, err
 	}

@@ -31,7 +31,10 @@ func names(t *testing.T, dir string) string {
 func TestSetAside(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "etcd")
 	fixture.Put(t, dir, "member/snap/db", "data")
-	aside, moved, err := SetAside(dir, "x")
+	if _, moved, err := SetAside(dir, "x", ""); err == nil || moved {
+		t.Fatal("data was set aside without a reason")
+	}
+	aside, moved, err := SetAside(dir, "x", Accepted)
 	if err != nil || !moved || aside != dir+".bak-x" || names(t, aside) != "member" {
 		t.Fatalf("got %s, %v, %v", aside, moved, err)
 	}
@@ -44,7 +47,7 @@ func TestSetAside(t *testing.T) {
 	}
 	fixture.Put(t, dir, "member/new", "")
 	// Called again, also after a crash, it leaves what came since alone.
-	if again, moved, err := SetAside(dir, "x"); err != nil || moved || again != aside ||
+	if again, moved, err := SetAside(dir, "x", Accepted); err != nil || moved || again != aside ||
 		names(t, dir) != "member" {
 		t.Errorf("again: %s, %v, %v; %s", again, moved, err, names(t, dir))
 	}
@@ -54,7 +57,7 @@ func TestSetAside(t *testing.T) {
 	if err := Prepare(dir, 0, 0); err == nil {
 		t.Error("a directory with data is prepared")
 	}
-	if _, moved, err := SetAside(dir, "y"); err != nil || !moved {
+	if _, moved, err := SetAside(dir, "y", Accepted); err != nil || !moved {
 		t.Errorf("another suffix: %v", err)
 	}
 	for range 2 {
@@ -65,11 +68,11 @@ func TestSetAside(t *testing.T) {
 	if text, err := os.ReadFile(filepath.Join(dir, "member/snap/db")); err != nil || string(text) != "data" {
 		t.Errorf("brought back: %s, %v", text, err)
 	}
-	if aside, moved, err := SetAside(dir+"-none", "x"); err != nil || moved || aside != "" {
+	if aside, moved, err := SetAside(dir+"-none", "x", Accepted); err != nil || moved || aside != "" {
 		t.Errorf("nothing there: %s, %v, %v", aside, moved, err)
 	}
 	for _, bad := range []string{"", "a/b"} {
-		if _, _, err := SetAside(dir, bad); err == nil {
+		if _, _, err := SetAside(dir, bad, Accepted); err == nil {
 			t.Errorf("suffix %q is accepted", bad)
 		}
 	}
@@ -83,7 +86,7 @@ func TestSetAsideLink(t *testing.T) {
 	if err := os.Symlink("disk/etcd", link); err != nil {
 		t.Fatal(err)
 	}
-	aside, moved, err := SetAside(link, "x")
+	aside, moved, err := SetAside(link, "x", Accepted)
 	if err != nil || !moved || aside != filepath.Join(root, "disk/etcd.bak-x") {
 		t.Fatalf("got %s, %v, %v", aside, moved, err)
 	}
@@ -144,7 +147,7 @@ func TestSetAsideMount(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "a.wal")); err != nil {
 		t.Fatal(err)
 	}
-	aside, moved, err := SetAside(dir, "x")
+	aside, moved, err := SetAside(dir, "x", Accepted)
 	if err != nil || !moved || names(t, aside) != "a.wal member" || names(t, dir) != "bak-x lost+found" {
 		t.Fatalf("got %s, %v, %v: %s", aside, moved, err, names(t, dir))
 	}
@@ -152,14 +155,14 @@ func TestSetAsideMount(t *testing.T) {
 		t.Errorf("prepare: %v", err)
 	}
 	fixture.Put(t, dir, "member/new", "")
-	if _, moved, err := SetAside(dir, "x"); err != nil || moved ||
+	if _, moved, err := SetAside(dir, "x", Accepted); err != nil || moved ||
 		names(t, filepath.Join(dir, "member")) != "new" {
 		t.Errorf("again: %v, %v", moved, err)
 	}
 	if err := BringBack(dir, "x"); err == nil {
 		t.Error("existing data was overwritten")
 	}
-	if _, _, err := SetAside(dir, "y"); err != nil {
+	if _, _, err := SetAside(dir, "y", Accepted); err != nil {
 		t.Fatal(err)
 	}
 	if err := BringBack(dir, "x"); err != nil || names(t, dir) != "a.wal bak-y lost+found member" {

@@ -72,7 +72,7 @@ func TestHostileDataDirectory(t *testing.T) {
 					return err
 				})
 				if err := within(t, "setting aside",
-					func() error { _, _, err := SetAside(dir, "x"); return err }); err != nil {
+					func() error { _, _, err := SetAside(dir, "x", Accepted); return err }); err != nil {
 					t.Error(err)
 				}
 			})
@@ -107,7 +107,7 @@ func TestAsideFollowsNoLinkOfOthers(t *testing.T) {
 	}
 	for _, name := range []string{"data", "up/etcd", "empty", "new"} {
 		dir := filepath.Join(home, name)
-		_, _, aside := SetAside(dir, "x")
+		_, _, aside := SetAside(dir, "x", Accepted)
 		for what, err := range map[string]error{
 			"set aside": aside, "bring back": BringBack(dir, "x"),
 			"prepare": Prepare(dir, other, other),

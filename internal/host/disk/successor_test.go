@@ -41,7 +41,7 @@ func TestSuccessor(t *testing.T) {
 			if err := Succeed(dir, "x"); err == nil || names(t, member) != "old" {
 				t.Errorf("the old directory was replaced before it was set aside: %s", names(t, member))
 			}
-			aside, moved, err := SetAside(dir, "x")
+			aside, moved, err := SetAside(dir, "x", Accepted)
 			if err != nil || !moved || names(t, filepath.Join(aside, "member")) != "old" {
 				t.Fatalf("set aside: %s, %v, %v", aside, moved, err)
 			}
@@ -71,7 +71,7 @@ func TestSucceedInterrupted(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 		fixture.Put(t, dir, "member/old", "")
-		_, _, err := SetAside(dir, "x")
+		_, _, err := SetAside(dir, "x", Accepted)
 		err = errors.Join(err, os.Mkdir(filepath.Join(dir, "new-x.leaving"), 0o700))
 		fixture.Put(t, dir, member+"/new", "")
 		if err := errors.Join(err, Withdraw(dir, "x"), BringBack(dir, "x")); err != nil {

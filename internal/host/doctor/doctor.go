@@ -52,6 +52,8 @@ type Signature struct {
 	Least int64
 	// Over are texts any of which, in a later line, shows that the problem is over.
 	Over []string
+	// Lasts reports that an etcd which serves with the problem does not keep saying so.
+	Lasts bool
 	// Brief is within which time it is over if it is ordinary, as when another member restarts; 0: never.
 	Brief time.Duration
 	// Rare is how far apart it comes if it is ordinary; 0: it never is.
@@ -90,6 +92,20 @@ type Report struct {
 	LastUnexplained string `json:"last_unexplained,omitempty"`
 
 	inconclusive error
+	serves       bool // since its last start
+}
+
+// Expire marks the problems as over that an etcd which still runs has not repeated since some time. A
+// warning stays, since its cause may come and go.
+func (r *Report) Expire(since time.Time) {
+	for i, f := range r.Found {
+		row := slices.IndexFunc(Signatures, func(s Signature) bool { return s.ID == f.ID })
+		isRepeated := row >= 0 && !Signatures[row].Lasts && f.Severity > Warning
+		if r.serves && isRepeated && f.Last.Time != nil && f.Last.Time.Before(since) {
+			r.Found[i].Over = true
+		}
+	}
+	r.sort()
 }
 
 // kindLines is how many lines may decide what kind of log it is.
@@ -116,7 +132,7 @@ func Read(ctx context.Context, r io.Reader, now time.Time) (*Report, error) {
 				}
 			}
 			out := lines.report(kind, found, last.unknownEnds(), begin)
-			out.Found = last.withFailure(out.Found)
+			out.Found, out.serves = last.withFailure(out.Found), !last.isStarting
 			return seen.addTo(out), nil
 		}
 		if err != nil {
@@ -183,13 +199,17 @@ func (r *reader) report(kind string, found []sighting, unknown []Found, begin ti
 		f.ID, f.Severity, f.Means, f.Cause, f.Next = s.ID, s.Severity, s.Means, s.Cause, s.Next
 		out.Found = append(out.Found, f)
 	}
+	out.sort()
+	return out
+}
+
+func (r *Report) sort() {
 	over := map[bool]int{true: 1}
 	vague := map[string]int{UnknownID: 1} // a crash often ends in lines that only follow from its cause
-	slices.SortStableFunc(out.Found, func(a, b Found) int {
+	slices.SortStableFunc(r.Found, func(a, b Found) int {
 		return cmp.Or(over[a.Over]-over[b.Over], cmp.Compare(b.Severity, a.Severity),
 			vague[a.ID]-vague[b.ID], cmp.Compare(b.Last.Line, a.Last.Line))
 	})
-	return out
 }
 
 // shorten keeps the beginning of a line, without cutting a character.

@@ -398,3 +398,32 @@ func TestNoise(t *testing.T) {
 		t.Errorf("seed %d: %+v", seed, r)
 	}
 }
+
+// TestExpire: an etcd that serves repeats a complaint whose cause lasts, except an alarm.
+func TestExpire(t *testing.T) {
+	line := func(second int, text string) string {
+		return fmt.Sprintf(`{"level":"info","ts":"2027-01-01T00:00:%02dZ","msg":%q}`+"\n", second, text)
+	}
+	start, serves := line(1, "starting an etcd server"), line(2, "ready to serve client requests")
+	removed := line(3, "rejected stream from remote peer because it was removed")
+	for name, c := range map[string]struct {
+		log    string
+		second int
+		isOver bool
+	}{
+		"a moment ago":         {start + serves + removed, 0, false},
+		"long ago":             {start + serves + removed, 50, true},
+		"it was added again":   {start + serves + removed + line(4, "added member"), 0, true},
+		"etcd does not serve":  {start + removed, 50, false},
+		"an alarm has no echo": {start + serves + line(3, "etcdserver: mvcc: database space exceeded"), 50, false},
+	} {
+		r, err := Read(t.Context(), strings.NewReader(c.log), time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Expire(time.Date(2027, 1, 1, 0, 0, c.second, 0, time.UTC))
+		if len(r.Found) != 1 || r.Found[0].Over != c.isOver {
+			t.Errorf("%s: got %+v", name, r.Found)
+		}
+	}
+}

@@ -28,7 +28,9 @@ type endings struct {
 	units bool
 	// stopping reports that etcd was told to stop, until it starts again.
 	stopping bool
-	stopped  time.Time
+	// isStarting reports that etcd has not served since its last start.
+	isStarting bool
+	stopped    time.Time
 	// failure is the last failure since etcd has served. What seems to explain it can be ordinary.
 	failure Found
 }
@@ -226,11 +228,12 @@ func (e *endings) start(l line) {
 		e.addUnknown(l, "etcd is stopped again and again: by a liveness probe, a watchdog, or another tool")
 	}
 	e.runs, e.began, e.explained, e.near, e.stopping = e.runs+1, l.at, false, 0, false
+	e.isStarting = true
 }
 
 // markOver notes that etcd serves.
 func (e *endings) markOver() {
-	e.failure = Found{}
+	e.failure, e.isStarting = Found{}, false
 	for i := range e.unknown {
 		e.unknown[i].Over = true
 	}

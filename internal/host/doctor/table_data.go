@@ -3,7 +3,7 @@ package doctor
 // data has problems of what is on the disk.
 var data = []Signature{
 	{ // server/etcdserver/corrupt.go
-		ID: "divergence", Severity: Fatal, OfData: true,
+		ID: "divergence", Severity: Fatal, Lasts: true, OfData: true,
 		Any: or(
 			"found data inconsistency with peers",
 			"found hash mismatch",
@@ -105,7 +105,7 @@ var data = []Signature{
 		),
 	},
 	{ // server/etcdserver/apply
-		ID: "nospace", Severity: Serious, Any: or(
+		ID: "nospace", Severity: Serious, Lasts: true, Any: or(
 			"mvcc: database space exceeded",
 			"alarm raised…NOSPACE",
 			"message exceeded backend quota",
@@ -177,7 +177,7 @@ var identity = []Signature{
 		),
 	},
 	{ // server/etcdserver/api/rafthttp/util.go
-		ID: "removed-member", Severity: Fatal,
+		ID: "removed-member", Severity: Fatal, Over: append([]string{`"added member"`}, started...),
 		Any: or("the member has been permanently removed from the cluster",
 			"request sent was ignored by peer", "rejected stream from remote peer because it was removed"),
 		Means: "a member that was removed from the cluster still runs, or tries to start",
@@ -263,8 +263,9 @@ var identity = []Signature{
 		Cause: "v2 was used, or the upgrade skipped a minor version",
 		Next: steps(
 			"{steward config show}  # which etcd is set up here",
-			"start the previous version",
-			"etcdutl check v2store",
+			"start the previous version again; a new member would get the same content",
+			"to finish the upgrade: move the v2 keys to the v3 API, delete them, and restart each member",
+			"then this must find nothing on any member: etcdutl check v2store",
 		),
 	},
 }

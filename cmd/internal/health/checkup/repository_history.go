@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health"
@@ -51,10 +52,18 @@ type Founder struct {
 	Founded time.Time
 }
 
-// foundingOf returns zero unless the member speaks for the surveyed cluster.
-func (m Founder) foundingOf(v *probe.View) time.Time {
-	isOwn := func(a *probe.Answer) bool { return m.Serves([]string{a.Endpoint}) }
-	if m.Founded.IsZero() || !slices.ContainsFunc(probe.SidesOf(v).Sides[0], isOwn) {
+// foundingIn returns zero unless the member speaks for the surveyed cluster, and the date may be right.
+func (m Founder) foundingIn(ctx context.Context, access probe.Access, v *probe.View, h *timeline.History,
+) time.Time {
+	side := probe.SidesOf(v).Sides[0]
+	i := slices.IndexFunc(side, func(a *probe.Answer) bool { return m.Serves([]string{a.Endpoint}) })
+	if i < 0 {
+		return time.Time{}
+	}
+	data := timeline.ClusterData{Cluster: object.ClusterID(side[i].ClusterID).String(), Founded: m.Founded}
+	if h.IsMisdated(ctx, data, func(past timeline.Past) (timeline.Verdict, error) {
+		return recorder.Compare(ctx, access, side[i], past)
+	}) {
 		return time.Time{}
 	}
 	return m.Founded

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path"
@@ -28,6 +29,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/check"
+	"etcd-steward/restore/datadir"
 )
 
 // The rows of doctor's table that this package can also find without a start.
@@ -125,9 +127,6 @@ func isOwnAddress(url string) bool {
 	return address.IsHere(url) || strings.Contains(url, "//0.0.0.0:") || strings.Contains(url, "//[::]:")
 }
 
-// logSegment is what etcd allocates for its log when it starts on new data.
-const logSegment = 64_000_000
-
 func (s Start) findUnwritable() *host.Cause {
 	for _, dir := range directoriesOf(s.etcd) {
 		at, err := disk.NearestDir(s.machine.Path(dir))
@@ -135,16 +134,16 @@ func (s Start) findUnwritable() *host.Cause {
 			continue // the check of the data reports it
 		}
 		var cause *host.Cause
-		var fs unix.Statfs_t
+		var stat unix.Statfs_t
 		free, err := disk.FreeSpace(at)
 		switch {
 		case errors.Is(unix.Access(at, unix.W_OK), unix.EROFS):
 			cause = causeOf(failingDisk)
 			cause.Text = "the file system of " + dir + " is read-only"
-		case err == nil && free < logSegment:
+		case err == nil && free < disk.Reserve: // it has room for one more segment of etcd's log
 			cause = causeOf(fullDisk)
 			cause.Text += fmt.Sprintf(": %s has %s free", dir, term.Bytes(free))
-		case unix.Statfs(at, &fs) == nil && fs.Files > 0 && fs.Ffree == 0:
+		case unix.Statfs(at, &stat) == nil && stat.Files > 0 && stat.Ffree == 0:
 			cause = causeOf(fullDisk)
 			cause.Text += ": " + dir + " has no free inode"
 		default:
@@ -152,6 +151,36 @@ func (s Start) findUnwritable() *host.Cause {
 		}
 		cause.Holds = true
 		return cause
+	}
+	return nil
+}
+
+// MissingFile returns nil unless an etcd that runs has lost a file. It has those open, and so notices nothing
+// until its next start.
+func MissingFile(m *host.Machine, e *host.Workload) *host.Cause {
+	isMissing := func(file string) bool {
+		_, err := os.Stat(m.Path(file))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	data, unclear := e.DataDir()
+	wal, _ := e.WALDir()
+	for _, file := range []string{datadir.DBPath(data), cmp.Or(wal, datadir.WALPath(data))} {
+		if unclear == nil && isMissing(file) {
+			return &host.Cause{
+				Kind: host.OfData, Text: file + " is missing", Holds: true,
+				Likely: "the data was removed or renamed while etcd ran, or data-dir was changed",
+				Remedy: []hint.Text{
+					hint.F("while it still runs, take a backup: {steward backup create}"),
+					hint.F("put the data or the setting back; or stop etcd here, then: {steward recover}"),
+				},
+			}
+		}
+	}
+	if e.Kind == host.Unit && !e.Container && filepath.IsAbs(e.Path) && isMissing(e.Path) {
+		return &host.Cause{
+			Kind: host.OfSurroundings, Text: e.Path + " is missing", Holds: true,
+			Remedy: hint.List("install the same version of etcd again"),
+		}
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func (o *Options) changeMembers(ctx context.Context, s *session.Session, want re
 		return err
 	}
 	m.site.CheckData = guardData(s, m.site, p, o.Force != "")
-	err = m.site.CheckData(ctx) // before a person is asked, and again once etcd is stopped
+	_, err = m.site.CheckData(ctx) // before a person is asked, and again once etcd is stopped
 	checked := ""
 	if err == nil && s.Flags.DryRun && c.Joins {
 		checked, err = c.Here(), c.CheckMachine(ctx)

@@ -196,26 +196,24 @@ const electionTime = 15 * time.Second
 // guardData returns the check that precedes the renaming of this machine's data. accepted says that a person
 // has given a reason for the change.
 func guardData(s *session.Session, site *change.Site, p *plan.Plan, accepted bool,
-) func(context.Context) error {
+) func(context.Context) (disk.Reason, error) {
 	warned := false
-	return func(ctx context.Context) error {
+	return func(ctx context.Context) (disk.Reason, error) {
 		b, err := membership.BasisOf(*p)
-		if err != nil || warned || !site.Host.Is(b.Removed()) {
-			return err
+		switch isRemoved := site.Host.Is(b.Removed()); {
+		case err != nil:
+			return "", err
+		case warned, !isRemoved && site.Host.SetAside:
+			return disk.Accepted, nil
+		case !isRemoved: // the check of the machine refuses any other data
+			return disk.Unused, nil
 		}
-		access := site.Access
-		access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
-		own, _ := site.Host.Machine.Etcd(site.Host.Etcd) // without one, there is no data
-		var found survivor.Surplus
-		_, err = wait.Until(ctx, time.Second, electionTime, func() (bool, error) {
-			v, err := probe.Look(ctx, access, probe.Options{})
-			if err == nil {
-				found = survivor.FindSurplus(ctx, site.Host.Machine, own, access, v)
-			}
-			return !found.IsUnread(), err
-		})
-		if err != nil || found.State == fact.Absent {
-			return err
+		found, err := compareOwnData(ctx, site, b)
+		if err != nil {
+			return "", err
+		}
+		if found.State == fact.Absent { // the member was listed when the plan was made
+			return cmp.Or(found.Dispensable, disk.Contained), nil
 		}
 		// A member that answers is replaced only with a reason, and is not watched for its death.
 		_, wasSilent := p.Step(membership.ActionConfirmDead)
@@ -223,13 +221,28 @@ func guardData(s *session.Session, site *change.Site, p *plan.Plan, accepted boo
 		if accepted || wasForced || site.Host.SetAside || found.IsExplained(ctx, s.Silent().Repository) {
 			s.Alert("%v; they stay only in that directory, which is renamed", found)
 			warned = true
-			return nil
+			return disk.Accepted, nil
 		}
 		if found.IsUnread() {
-			return fail.Refused(fmt.Errorf("refused: %v", found),
+			return "", fail.Refused(fmt.Errorf("refused: %v", found),
 				hint.F(`type the command again; to give them up, add --force "REASON", or --set-aside when joining`))
 		}
-		return fail.Refused(fmt.Errorf("refused: the cluster has lost data: %v", found),
+		return "", fail.Refused(fmt.Errorf("refused: the cluster has lost data: %v", found),
 			hint.F(`%s; to give them up, add --force "REASON", or --set-aside when joining`, found.Save()))
 	}
+}
+
+func compareOwnData(ctx context.Context, site *change.Site, b membership.Basis,
+) (found survivor.Surplus, err error) {
+	access := site.Access
+	access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
+	own, _ := site.Host.Machine.Etcd(site.Host.Etcd) // without one, there is no data
+	_, err = wait.Until(ctx, time.Second, electionTime, func() (bool, error) {
+		v, err := probe.Look(ctx, access, probe.Options{})
+		if err == nil {
+			found = survivor.FindSurplus(ctx, site.Host.Machine, own, access, v)
+		}
+		return !found.IsUnread(), err
+	})
+	return found, err
 }

@@ -188,10 +188,16 @@ func (c checklist) addWayBack(ctx context.Context) {
 	}
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
 	last, err := point.Locate(ctx, r, replaced, point.Options{})
-	if err == nil && last.Revision > c.at.Revision {
-		c.item("Check the data. The store has the discarded writes. To take the restore back:",
-			onAnyMaster(c.Session, hint.F("{steward recover --to-revision %d}", last.Revision)))
+	if err != nil || last.Revision <= c.at.Revision {
+		return
 	}
+	back := hint.F("{steward recover --to-revision %d}", last.Revision)
+	if c.isRecovery {
+		back = hint.F("{%s %s}", back, c.again)
+	} else {
+		back = c.Complete(back)
+	}
+	c.item("Check the data. The store has the discarded writes. To take the restore back:", back.Elsewhere())
 }
 
 // servesKubernetes also asks the restored etcd: API servers on other machines may have had no lease in the

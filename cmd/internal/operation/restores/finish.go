@@ -43,6 +43,7 @@ type Finished struct {
 
 	options    KubeCheck
 	isRecovery bool
+	again      []string
 }
 
 // Conclude says what is left for people. The first master checks Kubernetes before that, and afterwards adds
@@ -77,12 +78,13 @@ func (f *Finished) Conclude(ctx context.Context, check KubeCheck, add func(clust
 }
 
 // Tasks replaces Conclude in a recovery, which starts the daemon and checks Kubernetes itself. It returns the
-// lines of the checklist; none except on the first master.
-func (f *Finished) Tasks(ctx context.Context) string {
+// lines of the checklist; none except on the first master. again are the flags that another `steward recover`
+// needs where the person has typed this one.
+func (f *Finished) Tasks(ctx context.Context, again []string) string {
 	if f == nil || !f.isFirst {
 		return ""
 	}
-	f.isRecovery = true
+	f.isRecovery, f.again = true, again
 	page := f.Page()
 	f.listTasks(ctx, plans.DaemonTask{}, f.whyPostponed(f.Machine()) == "")(page)
 	return page.String()

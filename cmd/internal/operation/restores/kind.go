@@ -31,6 +31,8 @@ type Kind struct {
 
 // A Recovery brings the other masters to a restore, has this one join the roster, and checks Kubernetes.
 type Recovery struct {
+	// Agreed is called on the first master, between the person's answer and the first change.
+	Agreed func(context.Context) error
 	// Opened is called on the first master, once the plan is open.
 	Opened func(OpenPlan) error
 	// KeepKeys gets the file keys of a restore without a store, with which the check reads its point.

@@ -135,6 +135,11 @@ func (o *planning) restorePoint(ctx context.Context, s *session.Session) (opened
 	if segments.Close(); err != nil || s.Flags.DryRun {
 		return false, err
 	}
+	if o.Recovery != nil {
+		if err := o.Recovery.Agreed(ctx); err != nil {
+			return false, err
+		}
+	}
 	runner, err := r.Open(ctx, p)
 	if err != nil {
 		return false, err

@@ -254,6 +254,9 @@ func addCauses(in *health.Input, f recovery.Master, lead *host.Cause) {
 		lead.Remedy = []hint.Text{lead.Next(), hint.F("then: {steward recover}")}
 		here.Faults, in.Obstacle = append(here.Faults, *lead), lead
 	}
+	if next := f.NextStart(); next != nil {
+		f.Faults = append(f.Faults, *next)
+	}
 	for _, c := range f.Faults {
 		if c.IsAlarm() && (isKnown || !lead.Is(c)) {
 			here.Faults = append(here.Faults, c)
@@ -276,10 +279,7 @@ func leadWithCauses(ctx context.Context, own Member, found []doctor.Found) []doc
 	f.Unstarted = nil // the finding not-running has it
 	// The log alone cannot tell restarts that somebody has asked for.
 	rest := slices.DeleteFunc(slices.Clone(found), func(f doctor.Found) bool {
-		isRestart := f.ID == doctor.UnknownID && f.Over && strings.Contains(f.Example, "starting an etcd server")
-		// An etcd that still lacks a quorum keeps saying so.
-		isPast := f.Last.Time != nil && time.Since(*f.Last.Time) > diagnosis.Present
-		return isRestart || (f.ID == host.NoQuorum && !f.Over && isPast && !own.Start.Down)
+		return f.ID == doctor.UnknownID && f.Over && strings.Contains(f.Example, "starting an etcd server")
 	})
 	causes, lead := recovery.Causes([]recovery.Master{f}), []doctor.Found{}
 	if !own.Start.Down && (len(causes) == 0 || !causes[0].Lasts()) {

@@ -47,14 +47,13 @@ func FoundingOf(m *host.Machine, e *host.Workload) Founding {
 }
 
 func readFounding(member, wal string) Founding {
-	// etcd changes the directory "member" only at its first start.
 	info, err := os.Stat(member)
 	request, isFounder := survivor.FirstRequest(wal)
 	if err != nil || !isFounder {
 		return Founding{}
 	}
 	f := Founding{At: info.ModTime().UTC(), Request: request}
-	// A copy of the data has a later date.
+	// Each start of etcd renews the date of that directory, and so does a copy.
 	if started := timeOfRequest(request, f.At); request != 0 && started.Before(f.At) {
 		f.At = started
 	}
@@ -101,7 +100,6 @@ func (f Founding) isAccepted(stateDir string) bool {
 // empty in an etcd's directory, if it has accepted only expected writes. Otherwise it returns the zero time.
 func Founded(m *host.Machine, e *host.Workload, isExpected func(key string, value []byte) bool) time.Time {
 	member, wal := LogOf(m, e)
-	// etcd changes the directory "member" only at its first start.
 	info, err := os.Stat(member)
 	if err != nil || !survivor.BeganAloneWith(wal, isExpected) {
 		return time.Time{}
@@ -112,6 +110,12 @@ func Founded(m *host.Machine, e *host.Workload, isExpected func(key string, valu
 // IsNewborn reports whether a cluster began empty, and has accepted only Kubernetes' start-up objects.
 func IsNewborn(m *host.Machine, e *host.Workload) bool {
 	return !Founded(m, e, startupRule(m, e)).IsZero()
+}
+
+// IsUnused reports whether an etcd's log has all of its past, and only Kubernetes' start-up objects in it.
+func IsUnused(m *host.Machine, e *host.Workload) bool {
+	_, wal := LogOf(m, e)
+	return survivor.HasOnly(wal, startupRule(m, e)) || IsNewborn(m, e)
 }
 
 // AnyWrite makes [Founded] expect everything.

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -60,14 +61,14 @@ func examineMachine(ctx context.Context, s *session.Session, k *checkup.Checkup,
 
 func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in *health.Input) {
 	here, found := &in.Examined, survivor.FindSurplus(ctx, k.Machine, own, k.Access, in.View)
-	here.Surplus = found.Status
+	here.Surplus, in.Dispensable = found.Status, found.Dispensable
 	switch found.State {
 	case fact.Absent:
 	case fact.Unread:
 		here.Unread = append(here.Unread, host.Problem{Path: found.Dir, Err: errors.New(found.Reason())})
 	case fact.Read:
 		if found.IsExplained(ctx, k.Repo) {
-			here.Surplus = fact.Found(false)
+			here.Surplus, in.Dispensable = fact.Found(false), disk.Accepted
 		} else {
 			in.Surplus = &host.Cause{
 				Kind: host.OfEarlierData, Text: found.String(), Holds: true,

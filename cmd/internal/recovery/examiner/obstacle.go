@@ -54,6 +54,9 @@ func (m Member) FindObstacle(ctx context.Context, f *recovery.Master) {
 	}
 	if runs {
 		m.addDoubt(ctx, f)
+		if ownSide(*f) != nil { // one that has only just begun is yet to make its files
+			f.Obstacle = cmp.Or(f.Obstacle, diagnosis.MissingFile(m.Machine, m.Etcd))
+		}
 		return
 	}
 	missing := diagnosis.MissingMount(m.Machine, m.Etcd)
@@ -225,6 +228,9 @@ func DiagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (
 		log = doctor.Log{Name: e.Label(), Report: &doctor.Report{}}
 	}
 	if log.Report != nil {
+		if !own.Start.Down {
+			log.Expire(time.Now().Add(-diagnosis.Present))
+		}
 		log.Found = leadWithCauses(ctx, own, log.Found)
 	}
 	if !own.Start.Down {

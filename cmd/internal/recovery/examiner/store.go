@@ -9,8 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/health/diagnosis"
@@ -92,26 +94,42 @@ func (f *StoreFacts) ExplainEmptiness(s *session.Session) {
 	}
 }
 
-// CompareRunning adds the break that the members of a survey are, if the store does not show it yet. A member
-// tells its revision before it catches up, so another survey must lie between the reading and this one.
-// founded is when this master's own member began empty, and own its ID.
-func (f *StoreFacts) CompareRunning(v *probe.View, own string, founded time.Time) {
+// CompareRunning marks the sides of a survey that are breaks. A member tells its revision before it catches
+// up, so another survey must lie between the reading and this one. founded is when this master's own member
+// began empty, and own its ID.
+func (f *StoreFacts) CompareRunning(v *probe.View, sides []recovery.Side, own string, founded time.Time) {
 	if f.History == nil {
 		return
 	}
-	foundingOf := func(member uint64) time.Time {
-		if recovery.ID(member) != own {
-			return time.Time{}
+	// A stray etcd was never backed up. It is a break only on its own side.
+	f.Break = slices.ContainsFunc(f.History.Open(), func(b timeline.Break) bool { return b.Stray == "" })
+	for _, a := range v.Answering() {
+		c := timeline.ClusterOf(a, object.Revision(a.Revision), session.Hostname())
+		member := recovery.Member{ID: recovery.ID(a.MemberID)}
+		if member.ID == own {
+			c.Founded = founded
 		}
-		return founded
-	}
-	for _, c := range timeline.RunningClusters(v, session.Hostname(), foundingOf) {
 		_, isBreak := f.History.Compare(c)
-		f.Break = f.Break || isBreak
+		for i, side := range sides {
+			isOnSide := side.Cluster == recovery.ID(a.ClusterID) && side.Has(member)
+			sides[i].IsBreak = side.IsBreak || (isBreak && a.Quorum && isOnSide)
+		}
 	}
-	// A stray etcd was never backed up, and the cluster that it contradicts goes on.
-	isStray := func(b timeline.Break) bool { return b.Stray != "" }
-	f.Break = f.Break && !slices.ContainsFunc(f.History.Open(), isStray)
+}
+
+// Redate takes the date back at which a stopped member began empty, if its data continues the backups.
+func (f *StoreFacts) Redate(ctx context.Context, dir string, d *recovery.Disk) {
+	compare := func(past timeline.Past) (v timeline.Verdict, err error) {
+		err = dbfile.Read(Request{Dir: dir}.db(), func(db *dbfile.File) error {
+			now, err := timeline.ReadSnapshot(ctx, db, past)
+			v = timeline.Compare(past, now.Present)
+			return err
+		})
+		return v, err
+	}
+	if f.History.IsMisdated(ctx, timeline.ClusterData{Cluster: d.Cluster, Founded: d.Founded}, compare) {
+		d.Founded = time.Time{}
+	}
 }
 
 // Clusters reads only what a verdict needs.

@@ -48,6 +48,7 @@ type Rewind struct {
 	ID       object.SnapshotID `json:"id,omitempty"`
 	Revision object.Revision   `json:"revision,omitempty"`
 	Time     time.Time         `json:"time,omitzero"`
+	Timeline object.Timeline   `json:"timeline,omitzero"`
 	// IsNamed is that of [source.Request].
 	IsNamed bool   `json:"named,omitempty"`
 	File    string `json:"file,omitempty"`
@@ -58,14 +59,17 @@ type Rewind struct {
 
 func (r Rewind) point() restores.Point {
 	return restores.Point{
-		At: point.Point{ID: r.ID, Revision: r.Revision, Time: r.Time}, IsNamed: r.IsNamed,
-		File: source.File{Name: r.File},
+		At:      point.Point{ID: r.ID, Revision: r.Revision, Time: r.Time, Timeline: r.Timeline},
+		IsNamed: r.IsNamed, File: source.File{Name: r.File},
 	}
 }
 
 // Flags returns those of `steward restore plan` that ask for the same.
 func (r Rewind) Flags() []session.Flag {
-	var revision, moment string
+	var revision, moment, timeline string
+	if r.Timeline.Cut != 0 {
+		timeline = r.Timeline.String()
+	}
 	switch {
 	case r.Revision == object.RevisionMax, r.IsNamed && r.Revision == 0 && r.ID == "":
 		revision = string(point.Newest)
@@ -77,7 +81,8 @@ func (r Rewind) Flags() []session.Flag {
 	}
 	return []session.Flag{
 		session.Valued("to-revision", revision), session.Valued("id", string(r.ID)), session.Valued("from-file", r.File),
-		session.Valued("to-time", moment), session.Valued("map", r.Map...), session.Valued("gone", r.Gone...),
+		session.Valued("to-time", moment), session.Valued("timeline", timeline), session.Valued("map", r.Map...),
+		session.Valued("gone", r.Gone...),
 	}
 }
 

@@ -59,6 +59,8 @@ type Step struct {
 	// Point describes the restore that the person has asked for, as they have typed it.
 	Point  string `json:"point,omitempty"`
 	Rewind Rewind `json:"rewind,omitzero"`
+	// Again are the flags that another `steward recover` needs where the person has typed this one.
+	Again []string `json:"again,omitempty"`
 	// IsRepaired tells [CheckControlPlane] that etcd has only just come back.
 	IsRepaired bool `json:"repaired,omitempty"`
 	// Kit is for each step that can restore a node kit.

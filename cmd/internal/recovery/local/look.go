@@ -29,6 +29,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/datadir"
 )
@@ -93,7 +94,8 @@ func (l *look) gather(ctx context.Context) (err error) {
 	}
 	store := l.readStore(ctx)
 	l.findStart(ctx)
-	disk := l.readDisk(ctx, l.start.PID > 0)
+	data := l.readDisk(ctx, l.start.PID > 0)
+	store.Redate(ctx, l.machine.Path(data.Dir), &data)
 	founding := l.findDoubt(ctx, store.History)
 	in, err := l.examine(ctx)
 	if err != nil {
@@ -104,12 +106,15 @@ func (l *look) gather(ctx context.Context) (err error) {
 	}
 	l.facts = recovery.Observe(in, l.CompleteFindings(health.Judge(in)))
 	f := &l.facts
-	store.CompareRunning(in.View, disk.Member, founding.At)
+	if in.Backup != nil && in.Backup.IsMisdated && len(f.Sides) > 0 {
+		founding = examiner.Founding{}
+	}
+	store.CompareRunning(in.View, f.Sides, data.Member, founding.At)
 	f.Host = session.Hostname()
 	f.Store = store.Store
 	f.CardUnwritten = l.Config.FromCard()
 	f.Running = l.start.PID != 0
-	f.Disk = disk
+	f.Disk = data
 	if f.Login != nil {
 		f.Login.Missing = !l.hasUser
 	}
@@ -131,6 +136,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 		return err
 	}
 	l.findPlans(ctx)
+	l.findJoined()
 	l.findUnfinished(ctx)
 	l.findOtherEtcds()
 	return ctx.Err()
@@ -201,7 +207,11 @@ func (l *look) isOnOwnDisk(a *probe.Answer) bool {
 // findSelf says which member this machine is.
 func (l *look) findSelf(ctx context.Context, in health.Input) {
 	f, answer := &l.facts, l.ownAnswer(in.View)
-	f.Disk.SurplusStatus = in.Examined.Surplus
+	f.Disk.SurplusStatus, f.Disk.Dispensable = in.Examined.Surplus, in.Dispensable
+	hasData := l.own != nil && f.Disk.State != recovery.NoData
+	if answer == nil && hasData && examiner.IsUnused(l.machine, l.own) {
+		f.Disk.Dispensable = disk.Unused
+	}
 	if in.Surplus != nil {
 		f.Disk.Surplus = in.Surplus.Text
 	}

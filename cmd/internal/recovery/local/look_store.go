@@ -291,6 +291,13 @@ func (l *look) findRestored(p *plan.Plan, st *plan.Status) {
 	}
 }
 
+// findJoined notes that this master was given a file, and has joined the master that had restored it.
+func (l *look) findJoined() {
+	if id, asked := marksOf(l.Session).plan(); id == byRejoin {
+		l.facts.Restored = &recovery.Restoration{Cluster: l.facts.Disk.Cluster, Typed: asked.Typed}
+	}
+}
+
 // findPlanned reads the restores that the marks name. They may have been rolled back. p and st are of the
 // newest plan, or nil.
 func (l *look) findPlanned(ctx context.Context, all *plans.Plans, p *plan.Plan, st *plan.Status) {

@@ -26,7 +26,7 @@ type marks struct{ dir string }
 const (
 	changedMark = "changed" // the ID of the restore that is the change, or one of the kinds below
 	strayMark   = "stray"   // empty; an etcd with other data has served this machine's API server
-	planMark    = "plan"    // the ID of the restore that was planned here, and in a second line its [request]
+	planMark    = "plan"    // the ID of the restore that was planned here, or byRejoin; then its [request]
 	leftMark    = "left"    // what that restore has left for the person
 	emptyMark   = "empty"   // empty; the machine had no member, or no settings of steward
 	addressMark = "address" // a newAddress

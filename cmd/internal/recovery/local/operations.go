@@ -76,13 +76,14 @@ func (j *job) dryRun(ctx context.Context, c call) error {
 	return j.execute(ctx, s, c)
 }
 
-// CanAsk reports whether an order can be asked with [DryRun]. The others have no dry run, need the person's
-// secrets for it, or begin with a stop of etcd, before which their checks would fail.
-func CanAsk(o recovery.Order) bool {
-	return !o.StopFirst && slices.Contains([]recovery.Action{
+// CanAsk reports whether a step can be asked with [DryRun]. The others have no dry run, would download a
+// backup for it, or begin with a stop of etcd, before which their checks would fail.
+func (s Step) CanAsk() bool {
+	isFile := s.Action == recovery.Rewind && s.Rewind.File != ""
+	return isFile || (!s.StopFirst && slices.Contains([]recovery.Action{
 		recovery.Rejoin, recovery.Remove, recovery.Readdress, recovery.FreeSpace, recovery.Disarm,
 		recovery.Renew,
-	}, o.Action)
+	}, s.Action))
 }
 
 // call returns the operation that carries the order out.
@@ -195,6 +196,7 @@ func (j *job) kit(o planner.KitOptions) call {
 func (j *job) kind(s *session.Session) restores.Kind {
 	marks := marksOf(j.Base)
 	return restores.Kind{Kit: j.Kit, Recovery: &restores.Recovery{
+		Agreed:   func(ctx context.Context) error { return members.Dismiss(ctx, s, j.Removes) },
 		KeepKeys: func(keys []byte) error { return marks.write(keysMark, string(keys)) },
 		Opened: func(p restores.OpenPlan) error {
 			j.opened(p)
@@ -210,7 +212,7 @@ func (j *job) keepTasks(ctx context.Context, done *restores.Finished, failure er
 	if failure != nil {
 		return failure
 	}
-	if tasks := done.Tasks(ctx); tasks != "" {
+	if tasks := done.Tasks(ctx, j.Again); tasks != "" {
 		return marksOf(j.Base).write(leftMark, tasks)
 	}
 	return nil
@@ -234,7 +236,7 @@ func (j *job) restoration() call {
 	}
 	to.Gone = slices.Concat(to.Gone, j.Gone)
 	o := restores.PlanOptions{Point: to.point()}
-	o.Cluster.Gone, o.Cluster.Single = to.Gone, len(j.Members) == 1
+	o.Cluster.Gone, o.Cluster.Removed, o.Cluster.Single = to.Gone, j.Removes, len(j.Members) == 1
 	var listed []string
 	for _, m := range j.Members {
 		listed = append(listed, m.Name+"="+m.PeerURL)

@@ -257,7 +257,7 @@ func (j *job) emptyData(m *host.Machine, e *host.Workload, dirs []string, suffix
 		if err != nil {
 			return err
 		}
-		aside, isMoved, err := disk.SetAside(target, suffix)
+		aside, isMoved, err := disk.SetAside(target, suffix, j.Why)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/cmd/internal/recovery/examiner"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 )
 
@@ -116,6 +117,9 @@ func (j *job) comeBack(ctx context.Context) error {
 		by = j.Plan
 	}
 	err := errors.Join(j.noteEmpty(), marksOf(j.Base).noteChange(by))
+	if err == nil && j.Action == recovery.Rejoin && j.Point != "" && j.Rewind.File != "" {
+		err = marksOf(j.Base).notePlan(byRejoin, request{Typed: j.Point, File: j.Rewind.File})
+	}
 	if err == nil && j.Leave != "" {
 		err = marksOf(j.Base).write(taskMark, j.Leave)
 	}
@@ -140,7 +144,7 @@ func (j *job) clear(ctx context.Context) error {
 	if s.Machine().HasMember() {
 		return errors.New("etcd has got settings meanwhile, and was left as it is")
 	}
-	return errors.Join(j.noteEmpty(), restores.NodeOf(s).SetDataAside(ctx, &kit.Kit{}))
+	return errors.Join(j.noteEmpty(), restores.NodeOf(s).SetDataAside(ctx, &kit.Kit{}, disk.Accepted))
 }
 
 func (j *job) restore(ctx context.Context) error {

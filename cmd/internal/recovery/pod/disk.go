@@ -53,21 +53,20 @@ func (m *member) readDisk(ctx context.Context) error {
 	return nil
 }
 
-// written returns when etcd last wrote to its database; zero if there is none.
 // unusedSuffix marks what was set aside although it had no data.
 const unusedSuffix = "-unused"
 
 // setAside renames the data. The log goes first, since etcd cannot start on a database alone.
-func (e *etcd) setAside(hasData bool) error {
+func (e *etcd) setAside(why disk.Reason) error {
 	suffix := time.Now().UTC().Format("20060102T150405.000Z")
-	if !hasData {
+	if why == disk.Unused {
 		suffix += unusedSuffix
 	}
 	for _, dir := range []string{e.walDir, e.member()} {
 		if dir == "" {
 			continue
 		}
-		_, _, err := disk.SetAside(dir, suffix)
+		_, _, err := disk.SetAside(dir, suffix, why)
 		if err != nil {
 			return err
 		}
@@ -108,7 +107,7 @@ func (e *etcd) finishInstall() error {
 	err := e.dropRequest()
 	isLogInPlace := e.walDir != "" && !disk.Exists(e.stagedWAL())
 	if err == nil && !isLogInPlace {
-		err = e.setAside(true)
+		err = e.setAside(disk.Accepted) // by a request, or by the flag that allows a restore
 	}
 	if err == nil && e.walDir != "" && !isLogInPlace {
 		err = renameDurably(e.stagedWAL(), e.walDir)

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plaintext"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -36,7 +37,7 @@ func (m *member) found() (bootstrap, error) {
 	for _, url := range m.etcd.peerURLs {
 		pairs = append(pairs, m.etcd.name+"="+url)
 	}
-	return bootstrap{cluster: strings.Join(pairs, ","), state: "new", token: rand.Text()}, m.etcd.setAside(false)
+	return bootstrap{cluster: strings.Join(pairs, ","), state: "new", token: rand.Text()}, m.etcd.setAside(disk.Unused)
 }
 
 // A restore that fails late has downloaded the backup, so the rest before the next grows with its duration.

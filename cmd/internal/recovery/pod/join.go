@@ -52,7 +52,7 @@ func (m *member) join(ctx context.Context, s *sight, c recovery.Choice) (bootstr
 		err = m.leave(ctx, cluster)
 	}
 	if err == nil {
-		err = errors.Join(m.etcd.setAside(m.disk.State != recovery.NoData), m.etcd.dropRequest())
+		err = errors.Join(m.etcd.setAside(c.Why), m.etcd.dropRequest())
 	}
 	if err != nil {
 		return bootstrap{}, err

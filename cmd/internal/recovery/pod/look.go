@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -276,8 +277,10 @@ func (m *member) survey(ctx context.Context, s *sight) {
 	isStopped := m.disk.State == recovery.Sound || m.disk.State == recovery.Damaged
 	s.Disk.SurplusStatus = fact.Found(false)
 	if isStopped && recovery.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
-		found := survivor.SurplusOf(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
-		s.Disk.SurplusStatus = found.Status
+		id := host.Identity{Cluster: s.view.Agreed().ClusterID}
+		id.Member, _ = strconv.ParseUint(m.disk.Member, 16, 64) // a damaged log may not tell
+		found := survivor.SurplusOf(ctx, m.etcd.dir, m.etcd.wal(), id, s.access, s.view)
+		s.Disk.SurplusStatus, s.Disk.Dispensable = found.Status, found.Dispensable
 		if found.State == fact.Read {
 			s.Disk.Surplus = found.String()
 		}

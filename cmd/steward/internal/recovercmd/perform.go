@@ -25,12 +25,15 @@ import (
 	"etcd-steward/restore/planner"
 )
 
-func (r *run) perform(ctx context.Context, c recovery.Choice) error {
-	step := local.Step{
+func (r *run) stepOf(c recovery.Choice) local.Step {
+	return local.Step{
 		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, Rewind: r.rewind,
-		Kit: r.kitOptions(c), Leave: clientsTask(c),
+		Kit: r.kitOptions(c), Leave: clientsTask(c), Again: r.carried(),
 	}
-	on := r.named(c.On)
+}
+
+func (r *run) perform(ctx context.Context, c recovery.Choice) error {
+	step, on := r.stepOf(c), r.named(c.On)
 	r.mayBeStopped = r.mayBeStopped || c.Action == recovery.Stop
 	switch {
 	case c.Action == recovery.Finish:
@@ -44,6 +47,13 @@ func (r *run) perform(ctx context.Context, c recovery.Choice) error {
 		return err
 	}
 	return r.onAll(ctx, step, on)
+}
+
+// carried returns the flags of this run that hold beyond this incident.
+func (r *run) carried() []string {
+	later := r.With(nil)
+	later.Line = later.Line.Without("gone", "wiped")
+	return later.Complete(hint.F("{steward recover}")).Commands()[0].Words[2:]
 }
 
 func ignorePlan(restores.OpenPlan) {}
@@ -232,7 +242,7 @@ func (o *options) takeCardFromConfig(c *command.Call) {
 func (r *run) onlyMove() recovery.Move {
 	o := r.options
 	m, err := install.ParseAddressMap(o.moves)
-	if err != nil || len(o.moves) > 1 || r.Given(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file) {
+	if err != nil || len(o.moves) > 1 || r.Given(append(o.pointFlags(), &o.file)...) {
 		return recovery.Move{}
 	}
 	return recovery.Move{Old: m.Members[0].Old, New: m.Members[0].New, Address: m.Members[0].IP}

@@ -79,6 +79,7 @@ func (o *options) flags() []*command.Flag {
 		command.String(&o.use, "use", "`HISTORY` to keep if there are several: store, or a member's name"),
 		command.String(&p.Revision, "to-revision", "go back to this `REVISION`"),
 		command.String(&p.ID, "id", "go back to the snapshot `BACKUP` alone"),
+		command.String(&p.Timeline, "timeline", "the `TIMELINE` of that point, if several have it"),
 		command.String(&o.file, "from-file", "restore the snapshot, archive or data directory at this `PATH`"),
 		command.List(&o.moves, "map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,..."),
 		command.List(&o.caKeys, "ca-key", "`FILES` with private keys of authorities, if the node kits lack them"),
@@ -87,6 +88,11 @@ func (o *options) flags() []*command.Flag {
 		command.String(&o.joinCodeFile, "join-code-file", "`FILE` with the join code of steward setup").Carried(),
 		command.Bool(&o.newCode, "new-code", "replace the join code, if it is needed and lost"),
 	)...)
+}
+
+// pointFlags name a point in the store.
+func (o *options) pointFlags() []command.Variable {
+	return []command.Variable{&o.point.Time, &o.point.Revision, &o.point.ID, &o.point.Timeline}
 }
 
 // Agent returns the command that --ssh starts on each host.
@@ -122,7 +128,7 @@ func (o *options) check(c *command.Call) error {
 		}
 	}
 	both := slices.IndexFunc(o.gone, func(name string) bool { return slices.Contains(o.wiped, name) })
-	hasPoint := c.Given(&o.point.Time, &o.point.Revision, &o.point.ID)
+	hasPoint := c.Given(o.pointFlags()...)
 	switch {
 	case len(o.hosts) > maxHosts:
 		return c.Usage("--ssh takes at most %d hosts", maxHosts)
@@ -156,7 +162,7 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	r.wishes = recovery.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
 	r.wishes.MapSize = membersIn(o.moves)
 	r.wishes.Insists = o.use != ""
-	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
+	r.wishes.Point = strings.Join(c.Repeat(append(o.pointFlags(), &o.file, &o.moves)...), " ")
 	err = r.readPoint()
 	if err == nil {
 		err = r.readFiles(ctx)
@@ -183,8 +189,8 @@ func (r *run) readPoint() (err error) {
 	o := r.options
 	r.at, err = o.point.Point(r.Call)
 	r.rewind = local.Rewind{
-		ID: r.at.ID, Revision: r.at.Revision, Time: r.at.Time, IsNamed: o.point.IsNamed(),
-		File: o.file, Map: o.moves,
+		ID: r.at.ID, Revision: r.at.Revision, Time: r.at.Time, Timeline: r.at.Timeline,
+		IsNamed: o.point.IsNamed(), File: o.file, Map: o.moves,
 	}
 	r.wishes.Revision, r.wishes.PointFlags = int64(r.at.Revision), r.Words(r.rewind.Flags()...)
 	r.wishes.Snapshot, r.wishes.Time = string(r.at.ID), r.at.Time

@@ -118,7 +118,12 @@ func (r *run) choose(ctx context.Context, facts []recovery.Master) recovery.Choi
 // repeats its --gone.
 func (r *run) warnOfUnused(facts []recovery.Master, c recovery.Choice) {
 	var known []string
-	for _, v := range recovery.Voters(facts) {
+	listed := recovery.Voters(facts)
+	sides, _ := recovery.Known(facts)
+	for _, side := range sides {
+		listed = slices.Concat(listed, side.Learners)
+	}
+	for _, v := range listed {
 		known = append(known, v.Label())
 	}
 	expected := slices.Clone(known)
@@ -234,8 +239,10 @@ func (r *run) remember(ctx context.Context, c recovery.Choice) {
 
 // preview ends a run that changes nothing. The restore point that the person has named must exist.
 func (r *run) preview(ctx context.Context, c recovery.Choice) error {
-	if err := r.askFirst(ctx, c); err != nil {
+	if isAsked, err := r.askFirst(ctx, c); err != nil {
 		return err
+	} else if !isAsked && c.Action.Weight() > 0 {
+		r.Note("not checked: the preconditions of this step, which it checks itself before its change")
 	}
 	isByHand := len(c.ByHand) > 0 && r.wishes.Point != ""
 	if (c.Action != recovery.Rewind && !isByHand) || r.options.file != "" {
@@ -266,17 +273,23 @@ func (r *run) preview(ctx context.Context, c recovery.Choice) error {
 	return r.conclude(c)
 }
 
-// askFirst returns the error with which the operation of a step would refuse. If that cannot be asked before
-// something has changed, it says so.
-func (r *run) askFirst(ctx context.Context, c recovery.Choice) error {
-	hasBlank := slices.ContainsFunc(r.named(c.On), func(m *master) bool { return m.facts.Blank })
-	switch {
-	case local.CanAsk(c.Order) && len(c.Clears) == 0 && !hasBlank:
-		return r.onAll(ctx, local.Step{Order: c.Order, Task: local.DryRun}, r.named(c.On))
-	case c.Action.Weight() > 0:
-		r.Note("not checked: the preconditions of this step, which it checks itself before its change")
+// askFirst returns the error with which the operation of a step would refuse. It reports whether that can be
+// asked before something has changed.
+func (r *run) askFirst(ctx context.Context, c recovery.Choice) (isAsked bool, _ error) {
+	step, on := r.stepOf(c), r.named(c.On)
+	step.Task = local.DryRun
+	hasBlank := slices.ContainsFunc(on, func(m *master) bool { return m.facts.Blank })
+	if !step.CanAsk() || len(c.Clears) > 0 || hasBlank {
+		return false, nil
 	}
-	return nil
+	if c.Action != recovery.Rewind {
+		return true, r.onAll(ctx, step, on)
+	}
+	secrets, err := r.readingSecrets(ctx, on[0])
+	if err == nil {
+		_, err = on[0].Do(ctx, step, secrets, ignorePlan)
+	}
+	return true, err
 }
 
 // hasOtherWay reports whether package recovery knows what to do after a step has failed in this way.
@@ -301,6 +314,12 @@ func (r *run) agree(ctx context.Context, c recovery.Choice) error {
 	isCovered := weight <= r.agreed && !r.report.isNewLoss(c) && !isClearing
 	if isCovered && r.hasShown(c) {
 		return nil
+	}
+	// Nobody is offered a step that would refuse. Without a question, its own refusal comes just as early.
+	if !isCovered && !r.Flags.Yes && !r.asksItself(c) {
+		if _, err := r.askFirst(ctx, c); err != nil {
+			return fmt.Errorf("%s The repair would not work: %w", c.Found, err)
+		}
 	}
 	err := r.show(c, !isCovered)
 	if err != nil || isCovered {
@@ -336,7 +355,7 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 		r.Note("etcd works, but the checks are unfinished; %s", again)
 	case ctx.Err() != nil:
 		r.Note("the recovery is unfinished, and etcd may be stopped; %s", again)
-	case fail.ExitCode(err) != fail.Usage: // else the same words would fail again
+	case fail.ExitCode(err) != fail.Usage && fail.ExitCode(err) != fail.Unsafe: // those would come again
 		err = fail.Hint(err, hint.Join("; ", session.AdviceFor(err), again))
 	}
 	if r.mayBeStopped && ctx.Err() == nil && errors.Is(err, remote.ErrEnded) {
