@@ -68,16 +68,17 @@ func (m *member) observe(ctx context.Context, past timeline.Past, watched object
 	return now, err
 }
 
-// Compare applies [timeline.Compare] to a running member.
-func Compare(ctx context.Context, access probe.Access, a *probe.Answer, past timeline.Past,
-) (timeline.Verdict, error) {
-	m, err := dial(ctx, access, a)
-	if err != nil {
-		return timeline.Verdict{}, err
+// Comparer compares a running member, as far as that does not hold up its writes.
+func Comparer(ctx context.Context, access probe.Access, a *probe.Answer) timeline.Comparer {
+	return func(past timeline.Past) (timeline.Verdict, error) {
+		m, err := dial(ctx, access, a)
+		if err != nil {
+			return timeline.Verdict{}, err
+		}
+		defer m.close()
+		now, err := m.observe(ctx, past, 0)
+		return timeline.Compare(past, now), err
 	}
-	defer m.close()
-	now, err := m.observe(ctx, past, 0)
-	return timeline.Compare(past, now), err
 }
 
 // countKeys returns the number of keys at a revision; uncounted after an error or a compaction.

@@ -96,18 +96,33 @@ func (h *History) beganAnew(c Cluster) string {
 	return "the cluster began empty at " + term.Time(c.Founded) + ", after backup " + string(h.main.first.ID)
 }
 
-// IsMisdated reports whether a cluster that began empty after the first backup, by its date, continues the
-// established history all the same. Its clock was ahead then. compare is called only if the date matters.
-func (h *History) IsMisdated(ctx context.Context, d ClusterData, compare func(Past) (Verdict, error)) bool {
-	if h == nil || h.main == nil || d.Cluster != h.main.side.Timeline.Cluster.String() ||
-		!d.Founded.After(h.main.began) || h.main.side.Revision <= 1 { // all empty clusters are equal
-		return false
+// A Comparer applies [Compare] to the data of a running member, or of a disk.
+type Comparer func(Past) (Verdict, error)
+
+// CompareData says whether the data of a cluster continues the established history. It cannot tell after an
+// error, or for another cluster ID.
+func (h *History) CompareData(ctx context.Context, cluster string, compare Comparer) Answer {
+	if h == nil || h.main == nil || cluster != h.main.side.Timeline.Cluster.String() {
+		return CannotTell
 	}
-	t := h.main.side.Timeline
-	past, err := h.Past(ctx, t, h.main.last, h.main.mark)
-	if err != nil || h.has(noteKey(t, doubtsKind)) { // after a doubt, the timeline may be of two histories
-		return false
+	past, err := h.Past(ctx, h.main.side.Timeline, h.main.last, h.main.mark)
+	if err != nil {
+		return CannotTell
 	}
 	v, err := compare(past)
-	return err == nil && v.Answer == Same
+	if err != nil {
+		return CannotTell
+	}
+	return v.Answer
+}
+
+// IsMisdated reports whether a cluster that began empty after the first backup, by its date, continues the
+// established history all the same. Its clock was ahead then. The data is read only if the date matters.
+func (h *History) IsMisdated(ctx context.Context, d ClusterData, compare Comparer) bool {
+	if h == nil || h.main == nil || !d.Founded.After(h.main.began) {
+		return false
+	}
+	// All empty clusters are equal, and after a doubt the timeline may be of two histories.
+	isProof := h.main.side.Revision > 1 && !h.has(noteKey(h.main.side.Timeline, doubtsKind))
+	return isProof && h.CompareData(ctx, d.Cluster, compare) == Same
 }

@@ -218,7 +218,9 @@ func (m Master) NextStart() *host.Cause {
 		return nil
 	}
 	next := *o
-	next.Kind, next.ID, next.Text = host.OfSurroundings, host.WouldNotStart, "etcd would not start again: "+o.Text
+	if o.ID != host.WouldNotStart {
+		next.Kind, next.ID, next.Text = host.OfSurroundings, host.WouldNotStart, "etcd would not start again: "+o.Text
+	}
 	return &next
 }
 

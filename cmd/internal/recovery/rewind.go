@@ -65,9 +65,9 @@ func (s *scene) alreadyRestored() *Restoration {
 func (s *scene) restoredWithoutThis() *Restoration {
 	m := s.masters[0]
 	for _, side := range s.sides {
-		isLeftOut := side.isAmong(m.Disk.Voters) && !has(side.list(), m.Self)
+		isLeftOut := m.Disk.Cluster != "" && side.Cluster != m.Disk.Cluster && !has(side.list(), m.Self)
 		if s.HasFile && s.Point != "" && !s.store.Configured && side.Quorum && isLeftOut &&
-			side.Cluster != m.Disk.Cluster && probe.DataReplaces(side.Revision, m.Disk.Revision) {
+			probe.DataReplaces(side.Revision, m.Disk.Revision) {
 			return &Restoration{Cluster: side.Cluster}
 		}
 	}

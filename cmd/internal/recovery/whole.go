@@ -28,9 +28,9 @@ func Works(m Member, sides []Side) bool {
 var proofs = []func(*scene, Side) (lack Choice, isLacking bool){
 	(*scene).proveMembers,  // each expected member works on the side
 	(*scene).proveOrigin,   // it has not begun in place of other data
+	(*scene).proveRestarts, // each one that this run reaches could start again
 	(*scene).proveService,  // clients can connect, and health finds nothing critical
 	(*scene).provePeers,    // the members reach each other
-	(*scene).proveRestarts, // each one that this run reaches could start again
 }
 
 // judge ends a run. It compares the side that is kept with the cluster that the person has, since some
@@ -209,10 +209,14 @@ func (s *scene) formerOf(side Side) []Member {
 			if address.IsLoopback(side.onlyVoter().PeerURL) && !address.IsLoopback(m.Self.PeerURL) {
 				all = append(all, m.Configured...)
 			}
-		case isLeftOut && m.Disk.Cluster != side.Cluster && side.isAmong(m.Disk.Voters):
-			all = append(all, m.Disk.Voters...)
-		case isLeftOut && m.Disk.State == NoData && probe.DataReplaces(side.Revision, firstRevision):
-			all = append(all, m.Configured...)
+		case isLeftOut && m.Disk.Cluster != side.Cluster:
+			if side.isAmong(m.Disk.Voters) {
+				all = append(all, m.Disk.Voters...)
+			}
+			// The restore of a file first removes the others, and so shortens the list on the disk.
+			if probe.DataReplaces(side.Revision, max(m.Disk.Revision, firstRevision)) {
+				all = append(all, m.Configured...)
+			}
 		}
 	}
 	return s.distinct(all)

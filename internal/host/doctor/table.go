@@ -21,6 +21,9 @@ var started = []string{
 	"published {Name:",
 }
 
+// rejoined are texts after which a stranger at a member's address is gone. Otherwise it is logged again.
+var rejoined = append([]string{`"added member"`}, started...)
+
 // or returns alternatives. A line shows one if it contains all its parts, which … separates.
 func or(texts ...string) [][]string {
 	var out [][]string

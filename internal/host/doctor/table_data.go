@@ -177,7 +177,7 @@ var identity = []Signature{
 		),
 	},
 	{ // server/etcdserver/api/rafthttp/util.go
-		ID: "removed-member", Severity: Fatal, Over: append([]string{`"added member"`}, started...),
+		ID: "removed-member", Severity: Fatal, Over: rejoined,
 		Any: or("the member has been permanently removed from the cluster",
 			"request sent was ignored by peer", "rejected stream from remote peer because it was removed"),
 		Means: "a member that was removed from the cluster still runs, or tries to start",
@@ -190,7 +190,7 @@ var identity = []Signature{
 		),
 	},
 	{ // server/etcdserver/api/rafthttp
-		ID: "cluster-id", Severity: Serious,
+		ID: "cluster-id", Severity: Serious, Over: rejoined,
 		Any: or("request cluster ID mismatch", "due to cluster ID mismatch",
 			"etcdserver: cluster ID mismatch"),
 		Means: "two members that talk to each other belong to different clusters",
@@ -202,7 +202,7 @@ var identity = []Signature{
 		),
 	},
 	{ // raft raft.go
-		ID: "stale-log", Severity: Serious, Any: or("ignored snapshot [index:"),
+		ID: "stale-log", Severity: Serious, Over: rejoined, Any: or("ignored snapshot [index:"),
 		Means: "this member refuses the leader's snapshot, because its own log is ahead of it",
 		Cause: "it has data from before a restore that kept the cluster ID of the others",
 		Next: steps(

@@ -80,7 +80,7 @@ var starting = []Signature{
 		),
 	},
 	{ // server/etcdserver/api/rafthttp/http.go
-		ID: "member-id", Severity: Serious, Any: or("ignored streaming request; ID mismatch",
+		ID: "member-id", Severity: Serious, Over: rejoined, Any: or("ignored streaming request; ID mismatch",
 			"streaming request ignored (ID mismatch"),
 		Means: "another member addresses this one by a wrong member ID",
 		Cause: "a member was replaced, and the old one at this address was not removed; " +

@@ -61,9 +61,7 @@ func (m Founder) foundingIn(ctx context.Context, access probe.Access, v *probe.V
 		return time.Time{}
 	}
 	data := timeline.ClusterData{Cluster: object.ClusterID(side[i].ClusterID).String(), Founded: m.Founded}
-	if h.IsMisdated(ctx, data, func(past timeline.Past) (timeline.Verdict, error) {
-		return recorder.Compare(ctx, access, side[i], past)
-	}) {
+	if h.IsMisdated(ctx, data, recorder.Comparer(ctx, access, side[i])) {
 		return time.Time{}
 	}
 	return m.Founded

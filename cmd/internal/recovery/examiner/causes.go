@@ -77,6 +77,7 @@ func VotersOf(members []probe.Member) (all []recovery.Member) {
 func FindCauses(ctx context.Context, own Member, f *recovery.Master) {
 	m, e, start := own.Machine, own.Etcd, own.Start
 	f.Ended = own.Ended
+	own.addCures(f.Ended)
 	if start.Down {
 		f.Unstarted = whyNotStarted(ctx, m, e)
 	}
@@ -207,7 +208,7 @@ func Foresee(ctx context.Context, s *session.Session, k *checkup.Checkup, in *he
 	}
 	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
-	own := Member{Machine: m, Etcd: e, Roles: in.Roles}
+	own := Member{Machine: m, Etcd: e, Roles: in.Roles, Backup: in.Backup}
 	switch {
 	case start != nil:
 		own.Start = *start

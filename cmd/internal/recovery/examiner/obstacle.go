@@ -3,6 +3,7 @@ package examiner
 import (
 	"cmp"
 	"context"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -10,9 +11,11 @@ import (
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/cmd/internal/recovery"
+	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/control"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/doctor"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki/check"
@@ -30,6 +33,44 @@ type Member struct {
 	Roles []check.Result
 	// Doubt is that about an etcd that runs.
 	Doubt Doubt
+	// Backup is nil if the store was not read.
+	Backup *health.Backup
+}
+
+// addCures puts what steward can do about a lost or unusable file before a cause's own remedy. c can be nil.
+func (m Member) addCures(c *host.Cause) {
+	if c == nil || c.File == "" || (c.Kind != host.OfCertificates && disk.Exists(m.Machine.Path(c.File))) {
+		return
+	}
+	var cures []hint.Text
+	if m.Backup != nil && slices.Contains(m.Backup.Kits, session.Hostname()) {
+		dir := session.UnusedName("kit")
+		cures = append(cures, hint.F("the node kit has that file: {steward restore kit --to %s}; then: {cp -p %s %s}",
+			dir, filepath.Join(dir, c.File), c.File))
+	}
+	if c.Kind == host.OfCertificates {
+		cures = append(cures, hint.F("for a new certificate and key, with the CA's key: {steward tls issue --trust-subject}"))
+	}
+	c.Remedy = append(cures, c.Remedy...)
+}
+
+// lostUnit returns nil unless etcd runs as a unit whose file is gone, and so is not among a machine's.
+func lostUnit(ctx context.Context, m *host.Machine, backup *health.Backup) *host.Cause {
+	const unit = "etcd.service"
+	if len(m.Etcds)+len(m.Missed) > 0 || m.Owner != nil || !m.Runs("etcd") {
+		return nil
+	}
+	st, err := control.New(m).Services.State(ctx, unit)
+	if err != nil || st.Active != "active" || (st.Load != "not-found" && !st.NeedsReload) {
+		return nil
+	}
+	c := &host.Cause{
+		Kind: host.OfSurroundings, ID: host.WouldNotStart, Holds: true, File: "/etc/systemd/system/" + unit,
+		Text:   "etcd would not start again: the file of its unit is missing",
+		Remedy: hint.List("once it is back: {systemctl daemon-reload}"),
+	}
+	Member{Machine: m, Backup: backup}.addCures(c)
+	return c
 }
 
 // FindObstacle adds to a master's facts what would keep its etcd from working, whatever its data. A disk
@@ -46,6 +87,7 @@ func (m Member) FindObstacle(ctx context.Context, f *recovery.Master) {
 	certificates, isObstacle := diagnosis.Certificates(m.Roles, m.Etcd)
 	f.Certificates = certificates
 	if isObstacle {
+		m.addCures(certificates)
 		f.Obstacle = cmp.Or(f.Obstacle, certificates)
 	}
 	if f.Disk.State == recovery.Sound || f.Disk.State == recovery.InUse {

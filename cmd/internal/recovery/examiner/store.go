@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/recorder"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
@@ -96,23 +97,34 @@ func (f *StoreFacts) ExplainEmptiness(s *session.Session) {
 
 // CompareRunning marks the sides of a survey that are breaks. A member tells its revision before it catches
 // up, so another survey must lie between the reading and this one. founded is when this master's own member
-// began empty, and own its ID.
-func (f *StoreFacts) CompareRunning(v *probe.View, sides []recovery.Side, own string, founded time.Time) {
+// began empty.
+func (f *StoreFacts) CompareRunning(ctx context.Context, access probe.Access, v *probe.View, m *recovery.Master,
+	founded time.Time,
+) {
 	if f.History == nil {
 		return
 	}
-	// A stray etcd was never backed up. It is a break only on its own side.
-	f.Break = slices.ContainsFunc(f.History.Open(), func(b timeline.Break) bool { return b.Stray == "" })
+	// A stray etcd was never backed up. It is a break only on its own side, which its data must show.
+	isStray := func(b timeline.Break) bool { return b.Stray != "" }
+	open := f.History.Open()
+	hasStray := slices.ContainsFunc(open, isStray)
+	m.Store.Break = len(slices.DeleteFunc(open, isStray)) > 0
 	for _, a := range v.Answering() {
-		c := timeline.ClusterOf(a, object.Revision(a.Revision), session.Hostname())
 		member := recovery.Member{ID: recovery.ID(a.MemberID)}
-		if member.ID == own {
+		i := slices.IndexFunc(m.Sides, func(s recovery.Side) bool {
+			return s.Cluster == recovery.ID(a.ClusterID) && s.Has(member)
+		})
+		if i < 0 || !a.Quorum || m.Sides[i].IsBreak {
+			continue
+		}
+		c := timeline.ClusterOf(a, object.Revision(a.Revision), m.Host)
+		if member.ID == m.Disk.Member {
 			c.Founded = founded
 		}
-		_, isBreak := f.History.Compare(c)
-		for i, side := range sides {
-			isOnSide := side.Cluster == recovery.ID(a.ClusterID) && side.Has(member)
-			sides[i].IsBreak = side.IsBreak || (isBreak && a.Quorum && isOnSide)
+		_, m.Sides[i].IsBreak = f.History.Compare(c)
+		if hasStray && !m.Sides[i].IsBreak {
+			answer := f.History.CompareData(ctx, c.ID.String(), recorder.Comparer(ctx, access, a))
+			m.Sides[i].IsBreak = answer == timeline.Different
 		}
 	}
 }

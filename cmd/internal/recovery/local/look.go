@@ -73,8 +73,8 @@ type look struct {
 	doubt examiner.Doubt
 	// isRolledBack reports that the change in the marks was a restore, and has been taken back.
 	isRolledBack bool
-	// hasUser reports that the members were asked with a login.
-	hasUser bool
+	// access is that with which the members were asked.
+	access probe.Access
 	// blind is why no member can be asked; nil if they can.
 	blind error
 	// known are the client URLs that the disk and the store have of other members.
@@ -109,14 +109,14 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if in.Backup != nil && in.Backup.IsMisdated && len(f.Sides) > 0 {
 		founding = examiner.Founding{}
 	}
-	store.CompareRunning(in.View, f.Sides, data.Member, founding.At)
 	f.Host = session.Hostname()
 	f.Store = store.Store
 	f.CardUnwritten = l.Config.FromCard()
 	f.Running = l.start.PID != 0
 	f.Disk = data
+	store.CompareRunning(ctx, l.access, in.View, f, founding.At)
 	if f.Login != nil {
-		f.Login.Missing = !l.hasUser
+		f.Login.Missing = l.access.Username == ""
 	}
 	l.findSelf(ctx, in)
 	l.findLayout(in)
@@ -159,7 +159,7 @@ func (l *look) examine(ctx context.Context) (health.Input, error) {
 	if err != nil { // its certificates are yet to come
 		access = probe.Access{Endpoints: []string{"http://127.0.0.1:2379"}}
 	}
-	l.hasUser = access.Username != ""
+	l.access = access
 	wide := access
 	wide.Others = nil
 	wide.Endpoints = slices.Concat(access.Endpoints, slices.DeleteFunc(l.known, func(u string) bool {
@@ -405,8 +405,11 @@ func (l *look) findDoubt(ctx context.Context, h *timeline.History) examiner.Foun
 func (l *look) findCauses(ctx context.Context, in health.Input) {
 	f := &l.facts
 	own := examiner.Member{Machine: l.machine, Etcd: l.own, Start: l.start, Ended: l.ended, Roles: in.Roles}
-	own.Doubt = l.doubt
+	own.Doubt, own.Backup = l.doubt, in.Backup
 	own.FindObstacle(ctx, f)
+	for _, lost := range in.Examined.Faults {
+		f.Obstacle = &lost
+	}
 	if l.own == nil || f.Blank {
 		return
 	}

@@ -76,7 +76,7 @@ func (t *Tree) Lacking(s *session.Session, words []string) (more []string) {
 			leadsAway(s, l, f) || holdsSecret(f, value) || pipePath.MatchString(value) {
 			continue
 		}
-		if f.Name() == session.Endpoints.Flag {
+		if f.Name() == session.Endpoints.Flag || f.Name() == "ssh" {
 			more = append(more, s.Retype(f.Name())...)
 		} else {
 			more = append(more, s.RetypeEach(f.Name())...)

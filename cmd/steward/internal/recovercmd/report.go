@@ -250,6 +250,14 @@ func (r *run) conclude(c recovery.Choice) error {
 		r.Revise(&r.options.wiped, nil)
 	}
 	rep.Choice.Next = r.Complete(c.Next)
+	for i, cause := range c.Causes {
+		c.Causes[i].Remedy = slices.Clone(cause.Remedy) // doctor's table may have the original
+		for k, step := range cause.Remedy {
+			if len(r.options.hosts) == 0 { // otherwise it is typed on another machine
+				c.Causes[i].Remedy[k] = r.Complete(step)
+			}
+		}
+	}
 	for i, step := range c.ByHand {
 		rep.Choice.ByHand[i] = r.Complete(step)
 	}
