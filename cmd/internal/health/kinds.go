@@ -73,7 +73,7 @@ var Kinds = declareKinds([]kindRow{
 	// warning: A member runs, but applies nothing or finishes no request.
 	row("member-stuck"),
 	// warning, or as bad as its symptoms: The settings, the log or the restarts of this machine's etcd show
-	// why it does not work, or works badly. Only root sees this finding.
+	// why it does not work, works badly, or would not start again. Only root sees this finding.
 	row("member-fault", TraitPerHost),
 	// warning: etcd works, but a static pod of Kubernetes' control plane on this machine does not. Only root
 	// sees this finding.
@@ -112,7 +112,8 @@ var Kinds = declareKinds([]kindRow{
 	row("single-voter"),
 	// warning at 80 %, critical at 95 %: A database is close to its quota.
 	row("quota"),
-	// warning at 3 days, critical at 4 hours: A database will soon reach its quota (trend).
+	// warning at 3 days, critical at 4 hours: A database will soon reach its quota (trend). After a
+	// restore, growth counts from the second compaction, or after an hour.
 	row("growth"),
 	// warning: At least 45 % of a file of 100 MiB or more is free space.
 	row("fragmentation"),

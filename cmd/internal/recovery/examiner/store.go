@@ -98,8 +98,8 @@ func (f *StoreFacts) ExplainEmptiness(s *session.Session) {
 // CompareRunning marks the sides of a survey that are breaks. A member tells its revision before it catches
 // up, so another survey must lie between the reading and this one. founded is when this master's own member
 // began empty.
-func (f *StoreFacts) CompareRunning(ctx context.Context, access probe.Access, v *probe.View, m *recovery.Master,
-	founded time.Time,
+func (f *StoreFacts) CompareRunning(ctx context.Context, access probe.Access, v *probe.View,
+	m *recovery.Master, founded time.Time,
 ) {
 	if f.History == nil {
 		return
