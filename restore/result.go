@@ -167,8 +167,10 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 		ClusterID: p.ClusterID, From: p.manifest.ID, Timeline: p.manifest.Timeline, Revision: res.Revision,
 		NewRevision: res.NewRevision,
 	})
-	if _, lived := p.history.lived[p.ClusterID]; err == nil && lived {
-		// An earlier record of the ID may stand.
+	_, lived := p.history.lived[p.ClusterID]
+	isSame := func(s repo.Successor) bool { return s.ClusterID == p.ClusterID }
+	if err == nil && (lived || slices.ContainsFunc(p.history.restored, isSame)) {
+		// An earlier record of the ID stands, and may be outdated.
 		err = timeline.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
 	}
 	res.Recorded = err == nil && !p.options.Repo.Trust().IsOutsider()

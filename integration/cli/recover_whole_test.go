@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
@@ -184,4 +185,50 @@ func TestHealDiverged(t *testing.T) {
 	d.diverge(nil, m3)
 	wantShell(t, m3.Machine, 4, "The data of m3 differs", "steward member heal --dry-run")
 	wantShell(t, m1.Machine, 0, "This member works", "steward member heal --dry-run")
+}
+
+// TestRecoverFileWithoutStore puts a snapshot onto three members that work: over ssh, and then by the same
+// command on each, typed twice.
+func TestRecoverFileWithoutStore(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	d := newBareDesk(t, 3, machines.EtcdOptions{})
+	m1, m2, m3 := d.c.Members[0], d.c.Members[1], d.c.Members[2]
+	const restore = " --from-file /root/snap.db"
+	snapshot := forge.Must(d.c.Client(t, m1.Endpoint).Snapshot(t.Context()))
+	m1.WriteFile(t, "/root/snap.db", string(forge.Must(io.ReadAll(snapshot))), 0o600, "")
+	erase := func() { forge.Must(d.c.Client(t, m1.Endpoint).Delete(t.Context(), "/", clientv3.WithPrefix())) }
+	erase()
+	d.recovers(d.laptop, d.overSSH()+restore)
+	d.wantWhole(m1, m2, m3)
+
+	m1.Script(t, "touch /root/snap.db") // a changed file is a new point
+	erase()
+	wantShell(t, m1.Machine, 3, "on etcd2, etcd3: steward recover --use etcd1", "steward recover --yes 2>&1"+restore)
+	wantShell(t, m2.Machine, 4, "several histories", "steward recover --yes")
+	for range 2 {
+		wantShell(t, m2.Machine, 3, "(?s)NOT COMPARED.*lacks etcd3", "steward recover --yes"+restore)
+	}
+	d.recovers(m3.Machine, "steward recover --use etcd1")
+	d.wantWhole(m1, m2, m3)
+}
+
+// TestRecoverProofs takes away what only a restart would miss, and adds a learner that never starts.
+func TestRecoverProofs(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	d := newBareDesk(t, 2, machines.EtcdOptions{})
+	m := d.c.Members[0]
+	m.Must(t, "mv", m.DataDir+"/member/snap/db", m.DataDir+"/member/snap/moved")
+	wantShell(t, m.Machine, 3, "would not start again", "steward health")
+	wantShell(t, d.laptop, 4, "(?s)would not start again.*snap/db", d.overSSH())
+	m.Must(t, "mv", m.DataDir+"/member/snap/moved", m.DataDir+"/member/snap/db")
+	learner := "https://" + d.laptop.IP + ":2380"
+	lab.Eventually(t, time.Minute, "etcd takes a learner", func() error {
+		_, err := d.c.Client(t, m.Endpoint).MemberAddAsLearner(t.Context(), []string{learner})
+		return err
+	})
+	wantShell(t, m.Machine, 3, "lacks "+learner, "steward recover --yes")
+	d.recovers(m.Machine, "steward recover --gone "+learner)
+	d.wantWhole(d.c.Members...)
 }

@@ -144,7 +144,8 @@ func (s *scene) isOvertaken(m Master) bool {
 func (s *scene) askForLogin(c Choice) Choice {
 	refused := s.where(func(m Master) bool { return m.Login != nil })
 	isInsisted := c.Action.Weight() == Restore.Weight() && (s.Insists || len(s.Gone)+len(s.Wiped) > 0)
-	if len(refused) == 0 || isInsisted || (s.hasQuorum() && c.Action.Weight() == 0) {
+	awaitsComparison := c.Action == AskHistory && c.Patience > 0
+	if len(refused) == 0 || isInsisted || (s.hasQuorum() && c.Action.Weight() == 0 && !awaitsComparison) {
 		return c
 	}
 	login := refused[0].Login

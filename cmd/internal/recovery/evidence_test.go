@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 )
 
@@ -119,6 +120,10 @@ var silences = []situation{
 	{name: "a disk is chosen", states: healthy, differs: leaderless, wishes: Wishes{Use: "m1", Insists: true}, want: Survive},
 	{name: "a password is missing", states: alone, differs: wantsLogin(true), want: AskLogin, says: "--password-file"},
 	{name: "it is wrong", states: alone, differs: wantsLogin(false), want: Refuse, says: "wrong password"},
+	{
+		name: "a comparison needs it", states: []state{damaged, running, running}, want: AskLogin,
+		differs: func(m *Master) { m.Login, m.Disk.SurplusStatus = &Login{Missing: true}, fact.Status{} },
+	},
 	{name: "a start needs none", states: []state{stopped, dead, dead}, differs: wantsLogin(true), want: Start},
 }
 

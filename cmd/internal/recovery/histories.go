@@ -216,8 +216,8 @@ func (s *scene) differs(side Side) bool {
 	})
 }
 
-// isBroken reports whether a side contradicts the store. After a restore, new machines see that
-// until the master that planned it has joined the roster.
+// isBroken reports whether a side contradicts the store. After a restore, new machines see that until the
+// master that planned it has joined the roster.
 func (s *scene) isBroken(side Side) bool {
 	return (s.store.Break || side.IsBreak) && !s.isJustRestored()
 }

@@ -53,7 +53,9 @@ func (s *scene) alreadyRestored() *Restoration {
 	for _, m := range s.masters {
 		r := m.Restored
 		runs := func(side Side) bool { return side.Quorum && side.ownCluster() == r.Cluster }
-		if s.Point != "" && r != nil && slices.ContainsFunc(s.sides, runs) && s.asksFor(*r, m.Unfinished.Planned) {
+		// One that has only joined knows nothing of the file on the master that would plan now.
+		isKnown := r != nil && (r.Revision > 0 || m.Host == s.planner().Host)
+		if s.Point != "" && isKnown && slices.ContainsFunc(s.sides, runs) && s.asksFor(*r, m.Unfinished.Planned) {
 			return r
 		}
 	}

@@ -117,7 +117,8 @@ func (j *job) comeBack(ctx context.Context) error {
 		by = j.Plan
 	}
 	err := errors.Join(j.noteEmpty(), marksOf(j.Base).noteChange(by))
-	if err == nil && j.Action == recovery.Rejoin && j.Point != "" && j.Rewind.File != "" {
+	// This master cannot read the plan of the one that has restored a file, and must not restore it again.
+	if id, _ := marksOf(j.Base).plan(); err == nil && by == byRejoin && (j.Rewind.File != "" || id == by) {
 		err = marksOf(j.Base).notePlan(byRejoin, request{Typed: j.Point, File: j.Rewind.File})
 	}
 	if err == nil && j.Leave != "" {
