@@ -128,7 +128,7 @@ func (h *History) Clusters() Clusters {
 		id := r.Cluster.String()
 		add(StoredCluster{ID: id})
 		i := slices.IndexFunc(all, func(s StoredCluster) bool { return s.ID == id })
-		all[i].RestoredTo, all[i].Restored = int64(r.Revision), h.restoredAt(r.Cluster)
+		all[i].RestoredTo, all[i].Restored = int64(r.Revision), h.RestoredAt(id)
 	}
 	return all
 }

@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -27,7 +28,7 @@ func (h *History) findOutdated(ctx context.Context) (bool, error) {
 		if own := h.newestOf(r.Cluster); own != nil && own.last != nil || h.outdated[r.Cluster] != "" {
 			continue
 		}
-		at := h.restoredAt(r.Cluster)
+		at := h.RestoredAt(r.Cluster.String())
 		for _, l := range h.lines {
 			wasWritten, err := h.wasWrittenAfter(ctx, l, at)
 			if err != nil {
@@ -42,11 +43,11 @@ func (h *History) findOutdated(ctx context.Context) (bool, error) {
 	return len(h.outdated) > 0, nil
 }
 
-// restoredAt returns the time of a cluster's latest record. A plan repeats its record once it has stopped the
-// old cluster, which takes writes until then.
-func (h *History) restoredAt(id object.ClusterID) (at time.Time) {
-	for _, r := range h.restores {
-		if r.Cluster == id {
+// RestoredAt returns the time of a cluster's latest record; zero if it has none, or h is nil. A plan repeats
+// its record once it has stopped the old cluster, which takes writes until then.
+func (h *History) RestoredAt(cluster string) (at time.Time) {
+	for _, r := range cmp.Or(h, new(History)).restores {
+		if r.Cluster.String() == cluster {
 			at = later(at, r.At)
 		}
 	}

@@ -107,10 +107,7 @@ var (
 
 // read returns what a hint has the person type next.
 func (p *follower) read(c Choice, here *machine) (typing, error) {
-	text := c.Next.String()
-	if c.Action == AskSilent {
-		_, text, _ = strings.Cut(text, "still have etcd's data")
-	}
+	text, _, _ := strings.Cut(c.Next.String(), "; if some have lost it")
 	if m := beyond.FindStringSubmatch(text); m != nil {
 		for name := range strings.SplitSeq(m[2], ", ") {
 			if o := p.machine(name); o.revision > here.revision {

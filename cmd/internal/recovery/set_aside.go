@@ -32,6 +32,10 @@ func (s *scene) askBeforeJoining(c Choice, m Master) Choice {
 	c.Why = s.whyGivesWay(m, side)
 	c.SetAside = c.SetAside || c.Why == disk.Accepted
 	switch {
+	case c.Why == disk.Accepted && m.Disk.Revision > 0: // the person may never have seen this disk
+		c.Loses = fmt.Sprintf("%s is at revision %d, and may have writes that the cluster lacks. They stay only there, "+
+			"under another name.", m.Disk.Dir, m.Disk.Revision)
+		return c
 	case c.Why != "":
 		return c
 	case c.Plan != "":

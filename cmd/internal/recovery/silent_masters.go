@@ -78,10 +78,10 @@ func (s *scene) askSilent(silent []Member, found string) Choice {
 	}
 	return Choice{
 		Order: Order{Action: AskSilent}, Silent: names, Causes: s.causes(silent), Found: found,
-		Next: hint.F("if etcd runs there, open its ports in the firewall; "+
-			"name those that have lost their data, and will take part as empty machines: {steward recover %s}; "+
-			"to do without some: {steward recover --gone %s}; if all of them still have etcd's data, %s",
-			s.answers(names...), joinFlag(slices.Concat(s.Gone, names)), ifIntact.Next),
+		Next: hint.F("if etcd runs there, open its ports in the firewall; if all of them still have etcd's data, %s; "+
+			"if some have lost it, and will take part as empty machines, name those: {steward recover %s}; "+
+			"to do without some, name those: {steward recover --gone %s}",
+			ifIntact.Next, s.answers(names...), joinFlag(slices.Concat(s.Gone, names))),
 	}
 }
 
@@ -148,7 +148,8 @@ func (s *scene) compareByHand(intact []Member, disks []Master) Choice {
 	if d := disks[0]; d.Disk.State == InUse && d.Disk.Revision == 0 {
 		mute = append(mute, d.Self)
 	}
-	byHand := hint.F("if a disk goes beyond revision %d, %s; if none does: {steward recover %s}",
+	byHand := hint.F("let this command show each disk, and if one goes beyond revision %d, %s; if none does: "+
+		"{steward recover %s}",
 		disks[0].Disk.Revision, c.Next, s.answers(others...))
 	if len(mute) > 0 {
 		byHand = s.stopThen(labels(mute))

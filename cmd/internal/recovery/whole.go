@@ -99,9 +99,9 @@ func (s *scene) provePeers(side Side) (Choice, bool) {
 			isCutOff := slices.ContainsFunc(m.Findings, isFound) || m.reachesNoPeerPort([]Member{other})
 			if isCutOff && side.Has(m.Self) && !m.Self.is(other) {
 				c := refusal(fmt.Sprintf("The cluster works, but %s does not reach %s at %s.", m.Host, other.Label(),
-					other.PeerURL), hint.Plain("open that port in the firewall, and type this command again"))
+					other.PeerURL), hint.F("open that port in the firewall; or on %s: %s", hostOf(other.Label()), recoverThere))
 				c.Patience = electionTime
-				return c, true
+				return c.because(s.failedContacts([]Member{other})), true
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 )
 
 // A cluster has sound data on all its members. The first ones end with a cause whenever they start.
@@ -50,7 +51,7 @@ func (c *cluster) look(masters int) (all []recovery.Master) {
 			Revision: revision, Reach: revision,
 		}}
 		if !c.running[i] { // the output stays after the cause has been removed
-			m.Disk.State, m.Ended = recovery.Sound, c.cause
+			m.Disk.State, m.Disk.Dispensable, m.Ended = recovery.Sound, disk.Contained, c.cause
 		}
 		if len(side.Members) > 0 {
 			m.Sides = []recovery.Side{side}
@@ -131,7 +132,8 @@ func (c *cluster) play(masters int, ofData bool) error {
 	if c.broken < len(c.voters) {
 		overruling = recovery.Wishes{Wiped: []string{"m1"}}
 	}
-	mayHelp := c.cause.Kind == host.OfUnknown || c.cause.ID == "disk-fails" || c.cause.ID == "upgrade-too-far"
+	dropsV2 := c.cause.ID == "upgrade-too-far" && c.broken == len(c.voters) // a rejoin would get it again
+	mayHelp := c.cause.Kind == host.OfUnknown || c.cause.ID == "disk-fails" || dropsV2
 	if last.Next.Has("recover") != mayHelp {
 		return fmt.Errorf("new data may help: %v; but the advice is: %s", mayHelp, last.Next)
 	}

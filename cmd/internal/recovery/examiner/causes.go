@@ -114,7 +114,10 @@ func ContactPeers(ctx context.Context, own Member, f *recovery.Master) {
 	side, voters := ownSide(*f), recovery.Voters([]recovery.Master{*f})
 	peers := slices.DeleteFunc(slices.Clone(voters), func(m recovery.Member) bool {
 		isSelf := recovery.Side{Members: []recovery.Member{f.Self}}.Has(m)
-		return m.PeerURL == "" || (isSelf && own.Start.Down) || (side != nil && side.Has(m))
+		// One that only the others hear may live on its old connections.
+		answers := func(o recovery.Member) bool { return o.ID == m.ID && o.Endpoint != "" }
+		works := side != nil && slices.ContainsFunc(side.Members, answers)
+		return m.PeerURL == "" || (isSelf && (own.Start.Down || side != nil)) || works
 	})
 	conf, unusable := host.PeerTLS(own.Machine, own.Etcd, f.Self.PeerURL)
 	access := probe.EndpointAccess{TLS: conf, Timeout: contactWithin}

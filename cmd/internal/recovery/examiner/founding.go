@@ -272,7 +272,7 @@ func (s Suspect) Doubt(ctx context.Context) (d Doubt) {
 		return d
 	}
 	if founding.IsYoung() {
-		d = Earlier(ctx, s.Machine, s.Etcd, founding)
+		d = Earlier(ctx, s.Machine, s.Etcd, founding, s.History)
 		d.Cause = cmp.Or(diagnosis.MissingMount(s.Machine, s.Etcd), d.Cause)
 	}
 	if !isStored && s.Remembered != "" && s.Remembered.Time().Before(founding.At) {

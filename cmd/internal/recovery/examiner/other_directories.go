@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
@@ -24,8 +25,9 @@ const (
 )
 
 // Earlier looks for this member's data of an earlier history, in the usual places and beside the data
-// directory. founding is that of the cluster in the data directory, if there is one.
-func Earlier(ctx context.Context, m *host.Machine, e *host.Workload, founding Founding) (d Doubt) {
+// directory. founding is that of the cluster in the data directory, if there is one. h can be nil.
+func Earlier(ctx context.Context, m *host.Machine, e *host.Workload, founding Founding, h *timeline.History,
+) (d Doubt) {
 	dataDir, err := e.DataDir()
 	if err != nil {
 		return d
@@ -41,7 +43,9 @@ func Earlier(ctx context.Context, m *host.Machine, e *host.Workload, founding Fo
 		name := strings.TrimSuffix(member, "/member")
 		r := Directory(ctx, Request{Dir: m.Path(name)})
 		r.Dir = name
-		if mayHaveKeys(r.Disk) && !isOfAnother(r.Disk, e) {
+		// The store has what a rehearsal has made since, and shows a break if the cluster lacks that.
+		isRehearsal := h.RestoredAt(r.Cluster).After(founding.At) && !founding.At.IsZero()
+		if mayHaveKeys(r.Disk) && !isOfAnother(r.Disk, e) && !isRehearsal {
 			d.Earlier = append(d.Earlier, EarlierData{Result: r, member: member})
 		}
 	}

@@ -415,7 +415,7 @@ func (l *look) findCauses(ctx context.Context, in health.Input) {
 	}
 	hasQuorum := slices.ContainsFunc(f.Sides, func(s recovery.Side) bool { return s.Quorum })
 	if f.Disk.State == recovery.NoData && !hasQuorum { // a restore is next, and would pass such data over
-		f.Doubt = examiner.Earlier(ctx, l.machine, l.own, examiner.Founding{}).Cause
+		f.Doubt = examiner.Earlier(ctx, l.machine, l.own, examiner.Founding{}, nil).Cause
 	}
 	examiner.FindCauses(ctx, own, f)
 	if f.Disk.State == recovery.Sound && control.WrongOwner(l.machine, l.own) != "" {

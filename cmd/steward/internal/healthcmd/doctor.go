@@ -218,7 +218,10 @@ func printDiagnosis(p *term.Page, log doctor.Log) {
 		if f.Example != "" {
 			fields = append(fields, "line", f.Example)
 		}
-		p.Fields(append(fields, term.RepeatedFields("next", f.Next)...)...)
+		if !f.Over {
+			fields = append(fields, term.RepeatedFields("next", f.Next)...)
+		}
+		p.Fields(fields...)
 	}
 	if log.Cut > 0 {
 		p.Line("")

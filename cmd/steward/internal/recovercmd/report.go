@@ -246,7 +246,7 @@ func (r *run) conclude(c recovery.Choice) error {
 	if c.Action == recovery.AskHistory {
 		c.Next = useHints(c)
 	}
-	if c.Action == recovery.Elsewhere && r.wishes.Restored { // it would contradict the hint's --gone
+	if c.Action == recovery.Elsewhere { // it would contradict the hint's --gone
 		r.Revise(&r.options.wiped, nil)
 	}
 	rep.Choice.Next = r.Complete(c.Next)

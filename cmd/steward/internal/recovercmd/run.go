@@ -131,7 +131,7 @@ func (r *run) warnOfUnused(facts []recovery.Master, c recovery.Choice) {
 		if m.Packaged != nil {
 			expected = append(expected, m.Host)
 		}
-		for _, v := range m.Former {
+		for _, v := range slices.Concat(m.Former, m.Configured) {
 			expected = append(expected, v.Label())
 		}
 	}
