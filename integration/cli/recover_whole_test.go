@@ -221,7 +221,7 @@ func TestRecoverProofs(t *testing.T) {
 	m := d.c.Members[0]
 	m.Must(t, "mv", m.DataDir+"/member/snap/db", m.DataDir+"/member/snap/moved")
 	wantShell(t, m.Machine, 3, "would not start again", "steward health")
-	wantShell(t, d.laptop, 4, "(?s)would not start again.*snap/db", d.overSSH())
+	wantShell(t, m.Machine, 4, "(?s)would not start again.*snap/db", "steward recover --yes")
 	m.Must(t, "mv", m.DataDir+"/member/snap/moved", m.DataDir+"/member/snap/db")
 	learner := "https://" + d.laptop.IP + ":2380"
 	lab.Eventually(t, time.Minute, "etcd takes a learner", func() error {
