@@ -196,3 +196,20 @@ func TestNoWriteIsGivenUpUnasked(t *testing.T) {
 		}
 	}
 }
+
+// TestMisdated: a date after the first backup is wrong only for data that proves to continue the backups.
+func TestMisdated(t *testing.T) {
+	m := newWriter(t, repotest.StoreOf(t), nil)
+	m.backUp(a1, 450, time.Hour)
+	h, later := m.history(), time.Now().Add(8*time.Hour)
+	ahead := ClusterData{Cluster: a1.Cluster.String(), Founded: later}
+	for _, answer := range []Answer{Same, Different, CannotTell} {
+		compare := func(Past) (Verdict, error) { return Verdict{Answer: answer}, nil }
+		if got := h.IsMisdated(t.Context(), ahead, compare); got != (answer == Same) {
+			t.Errorf("got %v for data that compares as %v", got, answer)
+		}
+		if h.IsMisdated(t.Context(), ClusterData{Cluster: b1.Cluster.String(), Founded: later}, compare) {
+			t.Error("another cluster continues the backups")
+		}
+	}
+}

@@ -55,19 +55,6 @@ func ClusterOf(a *probe.Answer, rev object.Revision, host string) Cluster {
 	return c
 }
 
-// RunningClusters returns the cluster of a survey as each member with a quorum shows it. founded returns when
-// a member began empty.
-func RunningClusters(v *probe.View, host string, founded func(member uint64) time.Time) (all []Cluster) {
-	for _, a := range probe.SidesOf(v).Sides[0] {
-		if a.Quorum {
-			c := ClusterOf(a, object.Revision(a.Revision), host)
-			c.Founded = founded(a.MemberID)
-			all = append(all, c)
-		}
-	}
-	return all
-}
-
 // SeenIn adds who answers in a survey.
 func (c Cluster) SeenIn(v *probe.View) Cluster {
 	for _, a := range v.Answering() {

@@ -74,10 +74,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	if f := k.facts.Load(); f != nil {
 		history = f.History
 		if shared = f.Jobs; in.Backup == &f.Backup {
-			if !k.Own.Founded.IsZero() {
-				f.founded = k.Own.foundingIn(ctx, k.Access, v, history)
-				f.Backup.IsMisdated = f.founded.IsZero()
-			}
+			f.founded, f.Backup.IsMisdated = k.Own.foundingIn(ctx, k.Access, v, history)
 			f.CompareLive(ctx, k.Access, v)
 		}
 	}

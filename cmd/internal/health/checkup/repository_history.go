@@ -54,17 +54,19 @@ type Founder struct {
 
 // foundingIn returns zero unless the member speaks for the surveyed cluster, and the date may be right.
 func (m Founder) foundingIn(ctx context.Context, access probe.Access, v *probe.View, h *timeline.History,
-) time.Time {
+) (at time.Time, isMisdated bool) {
 	side := probe.SidesOf(v).Sides[0]
-	i := slices.IndexFunc(side, func(a *probe.Answer) bool { return m.Serves([]string{a.Endpoint}) })
+	i := slices.IndexFunc(side, func(a *probe.Answer) bool {
+		return !m.Founded.IsZero() && m.Serves([]string{a.Endpoint})
+	})
 	if i < 0 {
-		return time.Time{}
+		return at, false
 	}
 	data := timeline.ClusterData{Cluster: object.ClusterID(side[i].ClusterID).String(), Founded: m.Founded}
 	if h.IsMisdated(ctx, data, recorder.Comparer(ctx, access, side[i])) {
-		return time.Time{}
+		return at, true
 	}
-	return m.Founded
+	return m.Founded, false
 }
 
 // Contradicts reports whether a view seems not to continue the stored history. A member that lags looks the
@@ -78,9 +80,11 @@ func contradiction(h *timeline.History, v *probe.View, founded time.Time) string
 		return ""
 	}
 	host, _ := os.Hostname()
-	for _, c := range timeline.RunningClusters(v, host, func(uint64) time.Time { return founded }) {
+	for _, a := range probe.SidesOf(v).Sides[0] {
+		c := timeline.ClusterOf(a, object.Revision(a.Revision), host)
+		c.Founded = founded
 		open, _ := h.Compare(c)
-		if why := cmp.Or(open.Cause, h.Mismatch(c)); why != "" {
+		if why := cmp.Or(open.Cause, h.Mismatch(c)); a.Quorum && why != "" {
 			return why
 		}
 	}
