@@ -119,6 +119,8 @@ type unitEnds struct {
 	count         int
 	isStarting    bool
 	isOutOfMemory bool
+	// isScheduled reports that systemd is restarting the unit, for which it may log a stop too.
+	isScheduled bool
 	// reason is systemd's line about the last counted end, and pending that about the present one.
 	reason, pending string
 }
@@ -129,13 +131,15 @@ func (u *unitEnds) read(line []byte) {
 		u.isStarting = u.isStarting && !bytes.Contains(line, []byte("ready to serve client requests"))
 		return
 	}
-	switch event := string(m[1]); {
-	case strings.HasPrefix(event, "Stopping "):
+	event, wasScheduled := string(m[1]), u.isScheduled
+	u.isScheduled = strings.HasPrefix(event, "Scheduled restart job")
+	switch {
+	case strings.HasPrefix(event, "Stopping "), strings.HasPrefix(event, "Stopped ") && !wasScheduled:
 		*u = unitEnds{isStarting: true}
 	case strings.HasPrefix(event, "Main process exited"), strings.HasPrefix(event, "Deactivated successfully"),
 		strings.Contains(event, "'oom-kill'"):
 		u.pending = event
-	case strings.HasPrefix(event, "Scheduled restart job") && !u.isStarting:
+	case u.isScheduled && !u.isStarting:
 		u.count++
 		u.isStarting, u.reason = true, u.pending
 		u.isOutOfMemory = u.isOutOfMemory || strings.Contains(u.pending, "'oom-kill'")

@@ -46,8 +46,9 @@ func TestUnitEnds(t *testing.T) {
 		systemd = "2026-01-01T10:00:00+0000 m1 systemd[1]: "
 		starts  = systemd + "Starting etcd.service - etcd...\n"
 		serves  = `2026-01-01T10:00:00+0000 m1 etcd[9]: {"msg":"ready to serve client requests"}` + "\n"
+		ended   = systemd + "Stopped etcd.service - etcd.\n" // all that a stop between two starts logs
 		dies    = systemd + "etcd.service: Main process exited, code=killed, status=9/KILL\n" +
-			systemd + "etcd.service: Scheduled restart job, restart counter is at 1.\n" + starts
+			systemd + "etcd.service: Scheduled restart job, restart counter is at 1.\n" + ended + starts
 		isStopped = systemd + "Stopping etcd.service - etcd...\n" + starts
 		quoted    = `2026-01-01T10:00:00+0000 m1 etcd[9]: {"key":"m1 systemd[1]: Scheduled restart job"}` + "\n"
 	)
@@ -56,6 +57,7 @@ func TestUnitEnds(t *testing.T) {
 		isStopped + serves + isStopped + serves:             0,
 		starts + dies + dies + dies + serves:                0,
 		dies + serves + dies + serves + isStopped + serves:  0,
+		dies + serves + dies + ended + starts + serves:      0,
 		quoted + serves + quoted + serves + quoted + serves: 0,
 	} {
 		var ends unitEnds
