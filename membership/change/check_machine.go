@@ -104,7 +104,7 @@ func (l *local) weighData(ctx context.Context) (_ disk.Reason, err error) {
 	if s := l.site; s.weighed == "" && s.CheckData != nil {
 		s.weighed, err = s.CheckData(ctx)
 	}
-	return cmp.Or(l.site.weighed, disk.Contained), err // the IDs are those of a member that was listed
+	return l.site.weighed, err
 }
 
 // checkPorts wants the port of each URL free, but for this machine's etcd, which checkVacant judges.

@@ -46,7 +46,7 @@ func TestCrashChild(t *testing.T) {
 	defer cancel()
 	for party, root := range j.Roots {
 		s := &Site{
-			Access: probe.Access{Endpoints: j.Endpoints}, Pace: hurry,
+			Access: probe.Access{Endpoints: j.Endpoints}, Pace: hurry, CheckData: acceptLoss,
 			Backup: func(context.Context, func(string, ...any)) (string, error) { return "none", nil },
 		}
 		if root != "" {

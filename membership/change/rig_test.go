@@ -20,6 +20,7 @@ import (
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/probe"
@@ -68,12 +69,13 @@ func (r *rig) access() probe.Access {
 }
 
 func (r *rig) site() *Site {
-	return &Site{Access: r.access(), Pace: hurry, Backup: func(context.Context, func(string, ...any)) (string,
-		error,
-	) {
-		return "taken by the test", nil
-	}}
+	return &Site{
+		Access: r.access(), Pace: hurry, CheckData: acceptLoss,
+		Backup: func(context.Context, func(string, ...any)) (string, error) { return "taken by the test", nil },
+	}
 }
+
+func acceptLoss(context.Context) (disk.Reason, error) { return disk.Accepted, nil }
 
 // origin is what plans are made from, now.
 func (r *rig) origin(force string) membership.Origin {

@@ -33,7 +33,7 @@ type Site struct {
 	Ask func(ctx context.Context, question string) bool
 	// Identities, unless nil, returns those that decrypt the CA's key.
 	Identities func(context.Context) ([]age.Identity, error)
-	// CheckData, unless nil, says why the data on this machine may be renamed, or refuses that.
+	// CheckData says why the data on this machine may be renamed, or refuses that. Without it, none may.
 	CheckData func(context.Context) (disk.Reason, error)
 	// Certified, unless nil, updates Access once this machine has received its certificates.
 	Certified func() error
