@@ -77,3 +77,28 @@ func TestRecoverV2Content(t *testing.T) {
 	d.recovers(m.Machine, "steward recover")
 	d.wantWhole(m)
 }
+
+// TestRecoverBesideV2Keys has a master without data, whose etcd 3.6 would end at the leader's keys of the v2
+// API. Nobody is asked for a rejoin that costs a voter.
+func TestRecoverBesideV2Keys(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	settings := map[string]string{"enable-v2": "true"}
+	d := newBareDesk(t, 3, machines.EtcdOptions{Version: "3.5", PlainHTTP: true, Settings: settings})
+	m1, m3 := d.c.Members[0], d.c.Members[2]
+	request := forge.Must(http.NewRequest(http.MethodPut, m1.Endpoint+"/v2/keys/leader?value=m1", nil))
+	forge.Must(0, forge.Must((&http.Transport{}).RoundTrip(request)).Body.Close())
+	d.loseData(m3)
+	d.c.Opts.Settings = nil
+	d.c.Configure(t, m3, d.c.InitialCluster(), "existing")
+	m3.Must(t, "rm", "/usr/local/bin/etcd")
+	m3.Install(t, lab.Tool(t, "etcd-3.6"), "/usr/local/bin/etcd")
+	for _, command := range []string{"steward recover", "steward recover --yes"} {
+		s := d.begins(m3.Machine, command)
+		code, screen := d.outcome(s)
+		if code != 4 || len(s.asked) > 0 || !strings.Contains(screen, "keys of the v2 API") {
+			t.Errorf("%s: exit code %d after the questions %q", command, code, s.asked)
+		}
+	}
+	d.want(d.c.Client(t, m1.Endpoint), "etcd1", "etcd2", "etcd3")
+}

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/integration/manual"
 )
 
 // restoreEach restores one snapshot on each master with etcdutl's defaults. They become three clusters with
@@ -199,17 +200,31 @@ func TestRecoverFileWithoutStore(t *testing.T) {
 	m1.WriteFile(t, "/root/snap.db", string(forge.Must(io.ReadAll(snapshot))), 0o600, "")
 	erase := func() { forge.Must(d.c.Client(t, m1.Endpoint).Delete(t.Context(), "/", clientv3.WithPrefix())) }
 	erase()
-	d.recovers(d.laptop, d.overSSH()+restore)
+	manual.Shows(t, "file-on-three", d.recovers(d.laptop, d.overSSH()+restore))
 	d.wantWhole(m1, m2, m3)
 
 	m1.Script(t, "touch /root/snap.db") // a changed file is a new point
 	erase()
-	wantShell(t, m1.Machine, 3, "on etcd2, etcd3: steward recover --use etcd1", "steward recover --yes 2>&1"+restore)
-	wantShell(t, m2.Machine, 4, "several histories", "steward recover --yes")
+	manual.Shows(t, "file-on-each", wantShell(t, m1.Machine, 3, "--use etcd1", "steward recover --yes 2>&1"+restore))
+	wantShell(t, m3.Machine, 4, "several histories", "steward recover --yes")
 	for range 2 {
-		wantShell(t, m2.Machine, 3, "(?s)NOT COMPARED.*lacks etcd3", "steward recover --yes"+restore)
+		wantShell(t, m3.Machine, 3, "(?s)NOT COMPARED.*lacks etcd2", "steward recover --yes"+restore)
 	}
-	d.recovers(m3.Machine, "steward recover --use etcd1")
+	if strings.Contains(d.recovers(m2.Machine, "steward recover --use etcd1"), "Cause:") {
+		t.Error("the ends of a removed member count after its rejoin")
+	}
+	d.wantWhole(m1, m2, m3)
+
+	// A rollback gives the old cluster, of which the others are no members any more.
+	m1.Script(t, "touch /root/snap.db")
+	d.write(m1)
+	m1.Script(t, "steward recover --yes 2>&1"+restore+` | while read -r line; do
+		case $line in replace-*) pkill -9 -x steward;; esac; done`)
+	wantShell(t, m1.Machine, 0, "rolled back", "steward restore rollback --yes")
+	wantShell(t, m3.Machine, 3, "lacks etcd2", "steward recover --yes")
+	for _, m := range []*machines.Member{m2, m3, m1} {
+		d.recovers(m.Machine, "steward recover")
+	}
 	d.wantWhole(m1, m2, m3)
 }
 

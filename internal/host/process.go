@@ -216,6 +216,20 @@ func (m *Machine) Runs(program string) bool {
 	return len(m.selectProcesses(program, func(process) bool { return true })) > 0
 }
 
+var ownService = regexp.MustCompile(`(?m)/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)$`)
+
+// UnitOf returns the system service in which a program runs; "" if there is none.
+func (m *Machine) UnitOf(program string) (unit string) {
+	m.selectProcesses(program, func(p process) bool {
+		group, _ := os.ReadFile(filepath.Join(p.dir, "cgroup")) // it may have ended
+		if found := ownService.FindSubmatch(group); found != nil {
+			unit = string(found[1])
+		}
+		return false
+	})
+	return unit
+}
+
 // StartedAt returns when a process started, by the present clock. The result is up to 10 ms too early.
 func (m *Machine) StartedAt(pid int) (time.Time, error) {
 	const (

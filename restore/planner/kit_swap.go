@@ -158,7 +158,7 @@ func (r *Restoration) acceptsKit(ctx context.Context, why string, k *RestoredKit
 }
 
 func (r *Restoration) swapKit(ctx context.Context, out *RestoredKit, content *kit.Kit) error {
-	err := r.SetDataAside(ctx, content, disk.Accepted)
+	err := r.SetDataAside(ctx, content)
 	if err == nil {
 		err = r.planWholeKit(out, content)
 	}
@@ -171,8 +171,9 @@ func (r *Restoration) swapKit(ctx context.Context, out *RestoredKit, content *ki
 	return errKitRestored
 }
 
-// SetDataAside stops this machine's etcds and renames their data, so that it can take a kit.
-func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit, why disk.Reason) error {
+// SetDataAside stops this machine's etcds and renames their data, so that it can take a kit. A person must
+// have agreed.
+func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit) error {
 	err := checkKitAddress(k)
 	if err != nil {
 		return err
@@ -190,7 +191,7 @@ func (n *Node) SetDataAside(ctx context.Context, k *kit.Kit, why disk.Reason) er
 		}
 		wal, _ := m.Etcds[i].WALDir() // "" unless it is set
 		for _, dir := range slices.DeleteFunc([]string{data, wal}, func(dir string) bool { return dir == "" }) {
-			aside, moved, err := disk.SetAside(m.Path(dir), suffix, why)
+			aside, moved, err := disk.SetAside(m.Path(dir), suffix, disk.Accepted)
 			if err != nil {
 				return err
 			}

@@ -8,7 +8,6 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
 )
@@ -106,7 +105,7 @@ func (n *Node) prepareReplacedKit(ctx context.Context, r Replacement) (*Restored
 	case r.ClearStray != nil:
 		err = r.ClearStray(ctx)
 	case r.SetAside:
-		err = n.SetDataAside(ctx, content, disk.Accepted)
+		err = n.SetDataAside(ctx, content)
 	default:
 		err = fail.Hint(install.CheckNoData(n.Machine()),
 			"if the data are not needed, add --set-aside to stop etcd and rename them")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/internal/hint"
 )
@@ -124,6 +125,8 @@ type Backup struct {
 	// Daemons are those that have reported to the store, and Kits the hosts that have a node kit there.
 	Daemons []Daemon
 	Kits    []string
+	// KitVersions are those kits.
+	KitVersions []object.KitName
 
 	// Upkeep has the repository's open plan, and what its daemons prune by and send.
 	Upkeep UpkeepFacts

@@ -112,12 +112,8 @@ func (s *scene) recommending(ask Choice, rivals []rival) Choice {
 	}
 	side := *rivals[0].side
 	m := s.masterOf(side.Members[0])
-	current := s.store.Clusters.Of(s.store.Cluster)
+	current, isAccident := s.store.Clusters.Of(s.store.Cluster), true
 	switch {
-	case s.store.Recording && len(slices.DeleteFunc(slices.Clone(s.store.Members), side.Has)) > 0:
-		ask.Found += " Other masters have stored changes a moment ago. If their cluster still works, open the " +
-			"network, and choose nothing."
-		return ask
 	case m != nil && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)) && m.Disk.Founded.After(current.Since):
 		ask.Found = fmt.Sprintf("etcd on %s started empty at %s. The store has the data from before.", m.Host,
 			term.Time(m.Disk.Founded))
@@ -126,11 +122,16 @@ func (s *scene) recommending(ask Choice, rivals []rival) Choice {
 	case current.ID != "" && s.store.Clusters.Judge(side.data()).Successor == current.ID:
 		ask.Found = "The cluster that runs was replaced, and has returned. The store has the writes since."
 	default:
-		return ask
+		isAccident = false
 	}
-	store := ask.Histories[1]
-	store.Recommended = true
-	ask.Histories = []History{store, ask.Histories[0]}
+	if s.store.Recording && len(slices.DeleteFunc(slices.Clone(s.store.Members), side.Has)) > 0 {
+		ask.Found += " Other masters have stored changes a moment ago. If their cluster still works, open the " +
+			"network, and choose nothing."
+	} else if isAccident {
+		store := ask.Histories[1]
+		store.Recommended = true
+		ask.Histories = []History{store, ask.Histories[0]}
+	}
 	return ask
 }
 

@@ -99,7 +99,10 @@ func (s *scene) provePeers(side Side) (Choice, bool) {
 			isCutOff := slices.ContainsFunc(m.Findings, isFound) || m.reachesNoPeerPort([]Member{other})
 			if isCutOff && side.Has(m.Self) && !m.Self.is(other) {
 				c := refusal(fmt.Sprintf("The cluster works, but %s does not reach %s at %s.", m.Host, other.Label(),
-					other.PeerURL), hint.F("open that port in the firewall; or on %s: %s", hostOf(other.Label()), recoverThere))
+					other.PeerURL), hint.F("on %s: %s", hostOf(other.Label()), recoverThere))
+				if !s.hasReplied(other, Refused) {
+					c.Next = hint.F("open that port in the firewall; or %s", c.Next)
+				}
 				c.Patience = electionTime
 				return c.because(s.failedContacts([]Member{other})), true
 			}

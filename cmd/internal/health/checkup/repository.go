@@ -70,6 +70,7 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *backup.Listing)
 	for _, k := range c.Kits {
 		if k.ID.Manifest {
 			rd.Backup.Kits = append(rd.Backup.Kits, k.ID.Host)
+			rd.Backup.KitVersions = append(rd.Backup.KitVersions, k.ID)
 		}
 	}
 	rd.Backup.Kits, rd.Backup.Refusal = slices.Compact(rd.Backup.Kits), rd.findRefusal()

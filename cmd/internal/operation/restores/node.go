@@ -17,7 +17,6 @@ import (
 	"etcd-steward/cmd/internal/setup"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
@@ -152,7 +151,7 @@ func Kit(ctx context.Context, s *session.Session, o planner.KitOptions) error {
 	if o.SetAside && !s.Flags.DryRun {
 		err = s.Confirm(ctx, "Stop etcd on this machine, and rename its data?")
 		if err == nil {
-			err = n.SetDataAside(ctx, content, disk.Accepted)
+			err = n.SetDataAside(ctx, content)
 		}
 	}
 	if err != nil {

@@ -205,13 +205,16 @@ func Foresee(ctx context.Context, s *session.Session, k *checkup.Checkup, in *he
 		findDoubt(reading, NewSuspect(s, m, e, k.History()), in)
 		cancel()
 	}
+	own := Member{Machine: m, Etcd: e, Roles: in.Roles, Backup: in.Backup}
+	if lost := own.lostUnit(ctx); lost != nil {
+		in.Examined.Faults = append(in.Examined.Faults, *lost)
+	}
 	findings := health.Judge(*in)
 	if e == nil || in.View.Unasked || (!e.Serves(k.Access.Endpoints) && !isAnswering(e, in.View)) {
 		return recovery.Outlook{Helps: recovery.Helps(*in, findings)}
 	}
 	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
-	own := Member{Machine: m, Etcd: e, Roles: in.Roles, Backup: in.Backup}
 	switch {
 	case start != nil:
 		own.Start = *start

@@ -49,9 +49,6 @@ func examineMachine(ctx context.Context, s *session.Session, k *checkup.Checkup,
 		here.Unread = append(here.Unread, planner.UnreadLeftOut(s.StateDir())...)
 	}
 	in.Obstacle, start = findOwnObstacle(ctx, m, own, *in)
-	if lost := lostUnit(ctx, m, in.Backup); lost != nil {
-		here.Faults = append(here.Faults, *lost)
-	}
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = cluster.CheckLayout(m, own)

@@ -3,11 +3,13 @@ package examiner
 import (
 	"cmp"
 	"context"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/health"
 	"etcd-steward/cmd/internal/health/diagnosis"
 	"etcd-steward/cmd/internal/recovery"
@@ -43,10 +45,10 @@ func (m Member) addCures(c *host.Cause) {
 		return
 	}
 	var cures []hint.Text
-	if m.Backup != nil && slices.Contains(m.Backup.Kits, session.Hostname()) {
+	if id := m.kitWith(c.File); id != "" {
 		dir := session.UnusedName("kit")
-		cures = append(cures, hint.F("the node kit has that file: {steward restore kit --to %s}; then: {cp -p %s %s}",
-			dir, filepath.Join(dir, c.File), c.File))
+		cures = append(cures, hint.F("take it from a node kit: {steward restore kit --id %s --to %s}; then: {cp -p %s %s}",
+			id, dir, filepath.Join(dir, c.File), c.File))
 	}
 	if c.Kind == host.OfCertificates {
 		cures = append(cures, hint.F("for a new certificate and key, with the CA's key: {steward tls issue --trust-subject}"))
@@ -54,14 +56,33 @@ func (m Member) addCures(c *host.Cause) {
 	c.Remedy = append(cures, c.Remedy...)
 }
 
+// kitWith returns this host's last node kit from before a file was lost or changed; "" if there is none. Later
+// kits have the same fault. The date of a removal is that of its directory.
+func (m Member) kitWith(file string) (id object.SnapshotID) {
+	dir, _ := disk.NearestDir(m.Machine.Path(file)) // without one, there is no date
+	info, err := os.Stat(m.Machine.Path(file))
+	if err != nil {
+		info, err = os.Stat(dir)
+	}
+	if err != nil || m.Backup == nil {
+		return ""
+	}
+	for _, k := range m.Backup.KitVersions {
+		if k.Host == session.Hostname() && k.ID.Time().Before(info.ModTime()) {
+			id = max(id, k.ID)
+		}
+	}
+	return id
+}
+
 // lostUnit returns nil unless etcd runs as a unit whose file is gone, and so is not among a machine's.
-func lostUnit(ctx context.Context, m *host.Machine, backup *health.Backup) *host.Cause {
-	const unit = "etcd.service"
-	if len(m.Etcds)+len(m.Missed) > 0 || m.Owner != nil || !m.Runs("etcd") {
+func (m Member) lostUnit(ctx context.Context) *host.Cause {
+	unit := m.Machine.UnitOf("etcd")
+	if len(m.Machine.Etcds)+len(m.Machine.Missed) > 0 || m.Machine.Owner != nil || !strings.Contains(unit, "etcd") {
 		return nil
 	}
-	st, err := control.New(m).Services.State(ctx, unit)
-	if err != nil || st.Active != "active" || (st.Load != "not-found" && !st.NeedsReload) {
+	st, err := control.New(m.Machine).Services.State(ctx, unit)
+	if err != nil || (st.Load != "not-found" && !st.NeedsReload) {
 		return nil
 	}
 	c := &host.Cause{
@@ -69,7 +90,7 @@ func lostUnit(ctx context.Context, m *host.Machine, backup *health.Backup) *host
 		Text:   "etcd would not start again: the file of its unit is missing",
 		Remedy: hint.List("once it is back: {systemctl daemon-reload}"),
 	}
-	Member{Machine: m, Backup: backup}.addCures(c)
+	m.addCures(c)
 	return c
 }
 
@@ -81,6 +102,7 @@ func (m Member) FindObstacle(ctx context.Context, f *recovery.Master) {
 		m.findMisplaced(ctx, f)
 	}
 	if m.Etcd == nil || f.Blank {
+		f.Obstacle = cmp.Or(m.lostUnit(ctx), f.Obstacle)
 		return
 	}
 	f.Obstacle = cmp.Or(f.Obstacle, m.Start.Obstacle(ctx, control.New(m.Machine), m.Ended))

@@ -106,7 +106,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 	}
 	l.facts = recovery.Observe(in, l.CompleteFindings(health.Judge(in)))
 	f := &l.facts
-	if in.Backup != nil && in.Backup.IsMisdated && len(f.Sides) > 0 {
+	if in.Backup != nil && in.Backup.IsMisdated {
 		founding = examiner.Founding{}
 	}
 	f.Host = session.Hostname()
@@ -407,9 +407,6 @@ func (l *look) findCauses(ctx context.Context, in health.Input) {
 	own := examiner.Member{Machine: l.machine, Etcd: l.own, Start: l.start, Ended: l.ended, Roles: in.Roles}
 	own.Doubt, own.Backup = l.doubt, in.Backup
 	own.FindObstacle(ctx, f)
-	for _, lost := range in.Examined.Faults {
-		f.Obstacle = &lost
-	}
 	if l.own == nil || f.Blank {
 		return
 	}

@@ -16,7 +16,6 @@ import (
 	"etcd-steward/cmd/internal/recovery/examiner"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/cmd/internal/setup"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 )
 
@@ -117,9 +116,8 @@ func (j *job) comeBack(ctx context.Context) error {
 		by = j.Plan
 	}
 	err := errors.Join(j.noteEmpty(), marksOf(j.Base).noteChange(by))
-	// This master cannot read the plan of the one that has restored a file, and must not restore it again.
-	if id, _ := marksOf(j.Base).plan(); err == nil && by == byRejoin && (j.Rewind.File != "" || id == by) {
-		err = marksOf(j.Base).notePlan(byRejoin, request{Typed: j.Point, File: j.Rewind.File})
+	if err == nil && by == byRejoin {
+		err = j.noteFile()
 	}
 	if err == nil && j.Leave != "" {
 		err = marksOf(j.Base).write(taskMark, j.Leave)
@@ -136,6 +134,19 @@ func (j *job) comeBack(ctx context.Context) error {
 	return j.take(ctx, j.call())
 }
 
+// noteFile keeps a master without a store from restoring the file whose cluster it joins. It cannot read the
+// plan that has restored that.
+func (j *job) noteFile() error {
+	if id, _ := marksOf(j.Base).plan(); j.Rewind.File == "" && id != byRejoin {
+		return nil
+	}
+	s, err := j.Session()
+	if err != nil || s.Config.Store != "" {
+		return err
+	}
+	return marksOf(j.Base).notePlan(byRejoin, request{Typed: j.Point, File: j.Rewind.File})
+}
+
 // clear sets the data of a package's etcd aside. A person has agreed to that.
 func (j *job) clear(ctx context.Context) error {
 	s, err := j.Session()
@@ -145,7 +156,7 @@ func (j *job) clear(ctx context.Context) error {
 	if s.Machine().HasMember() {
 		return errors.New("etcd has got settings meanwhile, and was left as it is")
 	}
-	return errors.Join(j.noteEmpty(), restores.NodeOf(s).SetDataAside(ctx, &kit.Kit{}, disk.Accepted))
+	return errors.Join(j.noteEmpty(), restores.NodeOf(s).SetDataAside(ctx, &kit.Kit{}))
 }
 
 func (j *job) restore(ctx context.Context) error {
