@@ -77,8 +77,11 @@ func (m Member) kitWith(file string) (id object.SnapshotID) {
 
 // lostUnit returns nil unless etcd runs as a unit whose file is gone, and so is not among a machine's.
 func (m Member) lostUnit(ctx context.Context) *host.Cause {
+	if len(m.Machine.Etcds)+len(m.Machine.Missed) > 0 || m.Machine.Owner != nil {
+		return nil
+	}
 	unit := m.Machine.UnitOf("etcd")
-	if len(m.Machine.Etcds)+len(m.Machine.Missed) > 0 || m.Machine.Owner != nil || !strings.Contains(unit, "etcd") {
+	if !strings.Contains(unit, "etcd") { // a person may have started it, from sshd's unit
 		return nil
 	}
 	st, err := control.New(m.Machine).Services.State(ctx, unit)
