@@ -48,7 +48,10 @@ func Heal(m Master, v HealState) Choice {
 		return Choice{Order: v.Begun, On: []string{m.Host}, Found: "A healing was interrupted.", Does: "Continue it."}
 	}
 	storeless := m
-	storeless.Store = NoStore()
+	storeless.Store, storeless.Sides = NoStore(), slices.Clone(m.Sides)
+	for i := range storeless.Sides {
+		storeless.Sides[i].IsBreak = false
+	}
 	c := v.choose(storeless)
 	if c.Action != Rejoin {
 		return c
