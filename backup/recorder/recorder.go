@@ -117,6 +117,7 @@ type Recorder struct {
 
 	usersPace   demandPace
 	interrupted atomic.Bool // a problem was logged, and no event has come since
+	leaving     *time.Timer // closes the connection to a member that is shutting down
 }
 
 const (
@@ -245,9 +246,17 @@ func (r *Recorder) record(ctx context.Context) error {
 		if final, ok := errors.AsType[*refusedError](err); ok {
 			return final.error
 		}
+		isShutdown := errors.Is(err, errShuttingDown)
+		if isShutdown { // it is no failure, and another member may be waiting
+			again.row = 0
+		}
 		again.ended(time.Since(began))
+		isPlanned := errors.Is(err, errFull) || errors.Is(err, errAgain)
+		if !isPlanned { // a restore may follow at once
+			r.flushNow()
+		}
 		r.update(func(s *Status) { s.Reconnects++ })
-		if err != nil && (again.row > quietTries || !errors.Is(err, errFull) && !errors.Is(err, errAgain)) {
+		if err != nil && (again.row > quietTries || !isPlanned) {
 			r.noteInterruption(&again, err)
 		}
 		_, unreached := errors.AsType[*unreachedError](err)
@@ -256,9 +265,21 @@ func (r *Recorder) record(ctx context.Context) error {
 		} else if time.Since(reached)+again.nextPause() > r.o.TurnTTL/3 {
 			return errUnable
 		}
-		_ = wait.Sleep(ctx, again.nextPause())
+		if !isShutdown {
+			r.letGo()
+			_ = wait.Sleep(ctx, again.nextPause())
+		}
 	}
 	return context.Cause(ctx)
+}
+
+// flushNow closes the segment between two sessions.
+func (r *Recorder) flushNow() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.sealTail(); err != nil {
+		r.o.Log.Error("segment not closed", "error", err)
+	}
 }
 
 func (r *Recorder) noteInterruption(again *retries, err error) {
@@ -268,14 +289,13 @@ func (r *Recorder) noteInterruption(again *retries, err error) {
 }
 
 // connectAndRecord makes one connection and records until it fails.
-func (r *Recorder) connectAndRecord(ctx context.Context) error {
+func (r *Recorder) connectAndRecord(ctx context.Context) (err error) {
 	if err := r.awaitRoom(ctx); err != nil {
 		return err
 	}
 	r.mu.Lock()
 	decided := r.known.decided
 	r.known.decided = false // if no member answers now, anything can happen before one does
-	var err error
 	if r.tail.length >= r.o.SegmentSize {
 		err = r.sealTail() // it failed before
 	}
@@ -287,7 +307,7 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 	if err != nil {
 		return &unreachedError{err}
 	}
-	defer m.close()
+	defer func() { r.leave(m, err) }()
 	r.update(func(s *Status) { s.Endpoint, s.Member = m.Endpoint, m.MemberID })
 	f := &follower{openLog: &r.openLog, m: m, absent: r.interrupted.Load()}
 	defer func() {

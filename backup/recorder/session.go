@@ -21,6 +21,8 @@ type session struct {
 	stall  time.Duration
 	cancel context.CancelCauseFunc
 	heard  atomic.Int64 // Unix nanoseconds of the last message
+	// answers counts the progress notifications.
+	answers atomic.Int64
 	// offline means that no watch is open, so that silence says nothing about the member.
 	offline atomic.Bool
 	// compared means that a catch-up has passed the revision that shows whether the history is the same.
@@ -58,7 +60,7 @@ func (r *Recorder) recordFrom(ctx context.Context, m *member) error {
 	var wg sync.WaitGroup
 	for _, ask := range []func(context.Context){
 		s.checkProgress, s.sampleRevisions, s.awaitStore, s.recordLeases, s.recordUsers, s.recordProofs,
-		s.recordMembers,
+		s.recordMembers, s.awaitShutdown,
 	} {
 		wg.Go(func() { ask(ctx) })
 	}
@@ -140,10 +142,14 @@ func (s *session) receive(w *liveWatch, from object.Revision) error {
 		s.heard.Store(time.Now().UnixNano())
 		if resp.Created {
 			w.prompt.Store(from <= resp.Revision)
+			s.r.letGo()
 		}
 		leased, err := s.r.add(resp, s.r.o.now())
 		if err != nil {
 			return err
+		}
+		if resp.Progress() {
+			s.answers.Add(1)
 		}
 		if !resp.Created {
 			s.noteReceived(from, leased)

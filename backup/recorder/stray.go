@@ -81,6 +81,11 @@ func (f *follower) checkStanding(ctx context.Context, h *timeline.History, rec c
 func (f *follower) contradicted(ctx context.Context, why string) error {
 	m := f.m
 	if m.cluster != f.known.timeline.Cluster {
+		if h, err := f.readHistory(ctx); err == nil && h.IsLatestRestore(f.cluster()) {
+			err = cmp.Or(f.sealTail(), f.putMark(ctx))
+			f.known.located = false
+			return err
+		}
 		return f.cutTimeline(ctx, why)
 	}
 	if !slices.Contains(f.dissent, m.MemberID) {

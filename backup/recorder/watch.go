@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -53,7 +54,7 @@ func (e *CompactedError) Error() string {
 	return fmt.Sprintf("watch from revision %d: history is compacted at %d", e.From, e.Compacted)
 }
 
-// WatchStream is one watch on one member. Next and RequestProgress may be called from two goroutines.
+// WatchStream is one watch on one member. RequestProgress may be called from any goroutine.
 type WatchStream struct {
 	from      object.Revision
 	fragments bool
@@ -61,6 +62,7 @@ type WatchStream struct {
 	cancel    context.CancelFunc
 	msg       revision.RawMessage
 	resp      WatchResponse
+	asking    sync.Mutex
 }
 
 // OpenWatch begins a watch on every key on the member that conn leads to. The stream ends with an error when
@@ -117,6 +119,8 @@ func (s *WatchStream) create(from object.Revision) error {
 // RequestProgress asks the member for a progress notification. It answers once it has sent everything up to
 // its revision.
 func (s *WatchStream) RequestProgress() error {
+	s.asking.Lock()
+	defer s.asking.Unlock()
 	err := s.stream.SendMsg(&etcdserverpb.WatchRequest{
 		RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{
 			ProgressRequest: &etcdserverpb.WatchProgressRequest{},

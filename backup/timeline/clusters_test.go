@@ -88,6 +88,19 @@ func TestRepeatedAfterRollback(t *testing.T) {
 	}
 }
 
+// TestRollbackBeforeAnyChange: a recorder has only begun the timeline of the restored cluster.
+func TestRollbackBeforeAnyChange(t *testing.T) {
+	m := newWriter(t, repotest.StoreOf(t), repotest.NewHost(t, "m1").Policy())
+	m.backUp(a1, 450, day)
+	m.check(NoteRestore(t.Context(), m.repo, b1.Cluster, 1000))
+	m.check(m.repo.Marks().PutRecorded(t.Context(), coord.Recorded{Timeline: b1, From: 1000, Highest: 1000}))
+	m.check(NoteRollback(t.Context(), m.repo, b1.Cluster))
+	m.backUp(a1, 460, -time.Minute)
+	if open := m.history().Open(); len(open) > 0 {
+		t.Errorf("breaks: %+v", open)
+	}
+}
+
 func TestJudge(t *testing.T) {
 	a, b, c := a1.Cluster.String(), b1.Cluster.String(), object.ClusterID(0xc).String()
 	before, since := time.Now().Add(-4*day), time.Now().Add(-day)

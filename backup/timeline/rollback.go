@@ -63,10 +63,21 @@ func NoteRollback(ctx context.Context, r *repo.Repo, id object.ClusterID) error 
 
 // rolledBackAt returns zero unless a rollback has ended a line. A repeated restore can get the same ID.
 func (l *line) rolledBackAt() time.Time {
-	if l.rollback == nil || !l.rollback.At.After(l.began) || l.accepted != nil {
+	began := l.began
+	if l.last == nil { // without a dated mark, it has no date, and nothing to give up
+		began = l.mark.Time
+	}
+	if l.rollback == nil || !l.rollback.At.After(began) || l.accepted != nil {
 		return time.Time{}
 	}
 	return l.rollback.At
+}
+
+// IsLatestRestore reports whether a cluster continues the backups as the result of the latest restore. That
+// can still be rolled back, so the timeline of the cluster which it replaces must stay open.
+func (h *History) IsLatestRestore(c Cluster) bool {
+	byDate := func(a, b restoreNote) int { return a.At.Compare(b.At) }
+	return len(h.restores) > 0 && slices.MaxFunc(h.restores, byDate).Cluster == c.ID && h.Cause(c) == ""
 }
 
 // otherClock is how far the clock of another host may be behind, before its backup seems to precede a
