@@ -74,6 +74,6 @@ func TestRecoverWayBack(t *testing.T) {
 	back := fmt.Sprint(" --to-revision ", before, " --timeline ")
 	wantShell(t, m1.Machine, 4, "timeline", "steward recover --dry-run"+back+"00000000000000aa-1")
 	screen := d.recovers(d.laptop, d.overSSH()+back+timeline)
-	d.recovers(d.laptop, printed(t, screen, `steward recover --to-revision \d+ --ssh [^\r\n]+`))
+	d.recovers(d.laptop, printed(t, screen, printedWayBack))
 	d.wantWhole(d.c.Members...)
 }

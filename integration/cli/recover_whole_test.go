@@ -206,11 +206,11 @@ func TestRecoverFileWithoutStore(t *testing.T) {
 	m1.Script(t, "touch /root/snap.db") // a changed file is a new point
 	erase()
 	manual.Shows(t, "file-on-each", wantShell(t, m1.Machine, 3, "--use etcd1", "steward recover --yes 2>&1"+restore))
-	wantShell(t, m3.Machine, 4, "several histories", "steward recover --yes")
-	for range 2 {
-		wantShell(t, m3.Machine, 3, "(?s)NOT COMPARED.*lacks etcd2", "steward recover --yes"+restore)
+	wantShell(t, m2.Machine, 4, "several histories", "steward recover --yes")
+	for range 2 { // its settings do not list the third master
+		wantShell(t, m2.Machine, 3, "(?s)NOT COMPARED.*lacks etcd3", "steward recover --yes"+restore)
 	}
-	if strings.Contains(d.recovers(m2.Machine, "steward recover --use etcd1"), "Cause:") {
+	if strings.Contains(d.recovers(m3.Machine, "steward recover --use etcd1"), "Cause:") {
 		t.Error("the ends of a removed member count after its rejoin")
 	}
 	d.wantWhole(m1, m2, m3)
@@ -221,11 +221,15 @@ func TestRecoverFileWithoutStore(t *testing.T) {
 	m1.Script(t, "steward recover --yes 2>&1"+restore+` | while read -r line; do
 		case $line in replace-*) pkill -9 -x steward;; esac; done`)
 	wantShell(t, m1.Machine, 0, "rolled back", "steward restore rollback --yes")
-	wantShell(t, m3.Machine, 3, "lacks etcd2", "steward recover --yes")
-	for _, m := range []*machines.Member{m2, m3, m1} {
+	wantShell(t, m2.Machine, 3, "lacks etcd3", "steward recover --yes")
+	for _, m := range []*machines.Member{m3, m2, m1} {
 		d.recovers(m.Machine, "steward recover")
 	}
 	d.wantWhole(m1, m2, m3)
+	left := forge.Must(d.c.Client(t, m1.Endpoint).Get(t.Context(), "etcd-steward/", clientv3.WithPrefix()))
+	if left.Count > 0 {
+		t.Errorf("steward has left %v", left.Kvs)
+	}
 }
 
 // TestRecoverProofs takes away what only a restart would miss, and adds a learner that never starts.

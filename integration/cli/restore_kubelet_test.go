@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -67,10 +66,8 @@ func TestRealKubelet(t *testing.T) {
 
 	r := f.run(0, m.Machine, restoreAlone...)
 	findAdvice(t, r, "warning: m1: line 2 of /etc/cron.d/etcd can start etcd")
-	for _, once := range []string{"static pods stay stopped", "it has not started etcd"} {
-		if n := strings.Count(r.Stderr, once); n != 1 {
-			t.Errorf("%q is printed %d times, want once", once, n)
-		}
+	if strings.Count(r.Stderr, "static pods stay stopped") != 1 || strings.Contains(r.Stderr, "has not started etcd") {
+		t.Error("want one watch of the pods, and a kubelet that then starts etcd at once")
 	}
 	f.c.WaitAPIServer(t, m)
 	awaitProcesses(t, m.Machine, "^etcd ", 1)
@@ -92,15 +89,8 @@ func TestRealKubeletRollback(t *testing.T) {
 	t.Parallel()
 	lab.Soak(t)
 	f, m := newKubeletFleet(t)
-	run := m.Exec(t, stewardArgs(restoreAlone...)...)
-	lab.Eventually(t, 3*time.Minute, "the kubelet is restarted", func() error {
-		if text := run.Tail(8 << 10); !strings.Contains(text, "restarting the kubelet") {
-			return errors.New(text)
-		}
-		return nil
-	})
-	run.Kill()
-	m.Systemctl(t, "restart", "kubelet")
+	m.Script(t, strings.Join(stewardArgs(restoreAlone...), " ")+` 2>&1 | while read -r line; do
+		case $line in verify-m1:*) pkill -9 -x steward;; esac; done`)
 	f.c.WaitHealthy(t)
 	f.run(0, m.Machine, "restore", "rollback", "--yes")
 	f.c.WaitHealthy(t)

@@ -28,17 +28,21 @@ const markerTries = 3
 
 // running returns the names of the members that run on the restored data.
 func (j restored) running(ctx context.Context) (names []string) {
-	conf, err := host.PeerTLS(j.machine, j.etcd, j.member.PeerURLs[0])
-	if err != nil {
-		return nil // only a single member is restored without a peer certificate
-	}
 	for _, m := range j.basis.Members {
-		id, _, err := probe.Greet(ctx, m.PeerURLs[0], conf, dialLimit)
-		if err == nil && id == uint64(j.basis.ClusterID) {
+		if j.runs(ctx, m) {
 			names = append(names, m.Name)
 		}
 	}
 	return names
+}
+
+func (j restored) runs(ctx context.Context, m Member) bool {
+	conf, err := host.PeerTLS(j.machine, j.etcd, j.member.PeerURLs[0])
+	if err != nil {
+		return false // only a single member is restored without a peer certificate
+	}
+	id, _, err := probe.Greet(ctx, m.PeerURLs[0], conf, dialLimit)
+	return err == nil && id == uint64(j.basis.ClusterID)
 }
 
 func (j restored) quorumRuns(ctx context.Context) bool {

@@ -35,13 +35,14 @@ func (j *job) fence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := j.control.Fence(ctx, j.Progress, j.controlPlane(), []*host.Workload{j.etcd}); err != nil {
+	if err := j.control.Fence(ctx, j.Progress, j.etcd, j.controlPlane(), j.awaitTurnToStop); err != nil {
 		return err
 	}
 	if err := awaitClosed(ctx, j.pace, append(used, j.etcd)); err != nil {
 		return err
 	}
 	j.repeatRecord(ctx)
+	j.reportOldEnd()
 	return nil
 }
 
@@ -102,25 +103,32 @@ func (j *job) unfence(ctx context.Context) error {
 	return nil
 }
 
-// launch starts a workload, whatever kept it from starting. One that did not run before, as on a machine that
-// was set up from a kit, also starts with the machine from now on.
-func (j *job) launch(ctx context.Context, w *host.Workload) error {
+// launch starts workloads side by side, whatever kept them from starting. One that did not run before, as on
+// a machine that was set up from a kit, also starts with the machine from now on.
+func (j *job) launch(ctx context.Context, all ...*host.Workload) error {
 	var before found
 	if err := j.readFound(&before); err != nil {
 		return err
 	}
-	if err := j.control.Release(ctx, w); err != nil {
-		return err
-	}
-	if !slices.Contains(before.Running, keyOf(w)) {
-		if err := j.control.Enable(ctx, w, true); err != nil { // generated units cannot be enabled
-			j.Say("%s may not start with the machine: %v", w.Label(), err)
+	for _, w := range all {
+		if err := j.control.Release(ctx, w); err != nil {
+			return err
 		}
 	}
-	if err := j.control.WakeKubelet(ctx, j.Say, w); err != nil {
-		return err
+	for _, w := range all {
+		if !slices.Contains(before.Running, keyOf(w)) {
+			if err := j.control.Enable(ctx, w, true); err != nil { // generated units cannot be enabled
+				j.Say("%s may not start with the machine: %v", w.Label(), err)
+			}
+		}
+		if err := j.control.WakeKubelet(ctx, j.Say, w); err != nil {
+			return err
+		}
+		if err := j.control.Begin(ctx, w); err != nil {
+			return err
+		}
 	}
-	return j.control.Begin(ctx, w)
+	return nil
 }
 
 // dialLimit bounds a connection attempt: a machine that is off does not answer at all.

@@ -13,23 +13,27 @@ import (
 
 // resume starts the API server, waits until it is ready, and starts the rest of the control plane. A
 // controller manager that starts earlier is denied access, and exits.
+//
+// It then restarts the kubelet, whose caches are of the old data. An earlier restart would add to the outage,
+// and a later one would make the new pods unready again.
 func (j *job) resume(ctx context.Context) error {
 	all, err := j.inUse()
-	if err != nil {
+	if err != nil || len(all) == 0 {
 		return err
 	}
-	for _, w := range all {
-		if err := j.launch(ctx, w); err != nil {
+	for ; len(all) > 0 && all[0].Program == "kube-apiserver"; all = all[1:] {
+		if err := j.launch(ctx, all[0]); err != nil {
 			return err
 		}
-		if w.Program != "kube-apiserver" {
-			continue
-		}
-		if err := j.awaitReady(ctx, w); err != nil {
+		if err := j.awaitReady(ctx, all[0]); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := j.launch(ctx, all...); err != nil {
+		return err
+	}
+	_, err = j.control.RestartKubelet(ctx)
+	return err
 }
 
 // inUse returns the parts of the control plane that are to run: of several for one program, those that ran
@@ -53,7 +57,7 @@ func (j *job) inUse() (all []*host.Workload, err error) {
 func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 	var gate host.ReadyPoller
 	err := wait.Retry{
-		Every: j.pace.Poll, Limit: j.pace.Ready,
+		Every: j.pace.Poll / 4, Limit: j.pace.Ready,
 		Report: func(why error) { j.Progress("waiting for %s: %v", w.Label(), why) },
 		GiveUp: func(why error) error {
 			return fail.Hint(fmt.Errorf("%s is not ready after %v: %w", w.Label(), j.pace.Ready, why),

@@ -19,6 +19,16 @@ func (j *job) start(ctx context.Context) error {
 	if err := checkPlaced(j); err != nil {
 		return err
 	}
+	for _, w := range j.controlPlane() { // a slow container runtime may have started one after the fence
+		pid, err := j.control.Running(ctx, w)
+		if err == nil && pid != 0 {
+			err = j.control.Hold(ctx, w)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	j.awaitTurnToStart(ctx)
 	if err := j.launchEtcd(ctx); err != nil || !j.isLate(j.Step.Party) {
 		return err
 	}

@@ -152,7 +152,7 @@ func (p *InPlace) prepareCopy(ctx context.Context) (_ *journal, err error) {
 	if err := p.removeJournal(); err != nil { // a stale one would count again once etcd is held
 		return nil, err
 	}
-	if err := p.Control.Fence(ctx, p.Say, []*host.Workload{p.Etcd}); err != nil {
+	if err := p.Control.Fence(ctx, p.Say, p.Etcd, nil, nil); err != nil {
 		return nil, err
 	}
 	v, err := p.Check(ctx) // etcd may have run since the person was asked
@@ -198,7 +198,7 @@ func (p *InPlace) startForced(ctx context.Context, j *journal) error {
 
 func (p *InPlace) startUnforced(ctx context.Context, j *journal) error {
 	p.Say("removing force-new-cluster")
-	if err := p.Control.Fence(ctx, p.Say, []*host.Workload{p.Etcd}); err != nil {
+	if err := p.Control.Fence(ctx, p.Say, p.Etcd, nil, nil); err != nil {
 		return err
 	}
 	if err := control.UndoForceNewCluster(p.Control.Machine, p.Etcd, j.Tag); err != nil {

@@ -14,7 +14,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/wait"
 )
@@ -24,53 +23,42 @@ const (
 	kubeletActs = 10 * time.Second
 	// podGrace is the time between SIGTERM and SIGKILL. It is the kubelet's default.
 	podGrace = 30 * time.Second
-	// settling is added to the kubelet's interval, so that it can act on the files that it has read.
+	// settling is how long a prompt kubelet takes to act on the files that it has read.
 	settling = 2 * time.Second
 	// runtimeActs is how long a container runtime has to finish a start that an ended kubelet had ordered.
 	runtimeActs = 4 * time.Second
 )
 
-// Fence holds groups of workloads, one group after the other. Unless the kubelet itself has stopped every
-// static pod, it then watches all of them together for one interval of the kubelet. If etcd has never run,
-// a restart of the kubelet replaces that interval.
-func (c *Control) Fence(ctx context.Context, say func(string, ...any), groups ...[]*host.Workload) error {
+// Fence holds a control plane, calls awaitTurn unless that is nil, and holds etcd. Static pods of the control
+// plane are killed, since an API server would serve its watches for another 30 seconds.
+//
+// A pod that the kubelet has not stopped itself may be started again. Fence then restarts the kubelet, which
+// forgets the parked manifests, and watches the pods for a while.
+func (c *Control) Fence(ctx context.Context, say func(string, ...any), etcd *host.Workload,
+	controlPlane []*host.Workload, awaitTurn func(context.Context),
+) error {
 	f := podFence{control: c}
-	if all := slices.Concat(groups...); slices.ContainsFunc(all, c.awaitsData) {
-		groups, f.neverRan = [][]*host.Workload{all}, true // no order matters without a running etcd
+	if err := f.holdAll(ctx, say, controlPlane); err != nil {
+		return err
 	}
-	for _, group := range groups {
-		var stops errgroup.Group // side by side, as each may take many seconds
-		var pods []*host.Workload
-		for _, w := range group {
-			say("stopping %s", w.Label())
-			if w.Kind == host.StaticPod {
-				pods = append(pods, w)
-			} else {
-				stops.Go(func() error { return c.Hold(ctx, w) })
-			}
+	if awaitTurn != nil {
+		awaitTurn(ctx)
+	}
+	if err := f.holdAll(ctx, say, []*host.Workload{etcd}); err != nil {
+		return err
+	}
+	if !f.copies && !f.idle && !f.ignored {
+		if etcd.Kind != host.StaticPod {
+			return nil
 		}
-		if err := stops.Wait(); err != nil {
-			return err
-		}
-		if err := f.holdPods(ctx, pods...); err != nil {
-			return err
-		}
+		return wait.Sleep(ctx, sandboxEnds) // a successor that came earlier would wait for [earliestRetry]
 	}
-	if !f.copies && !f.idle && len(f.signalled) == 0 {
-		return nil
+	window := c.kubeletWindow()
+	if isNew, _ := c.RestartKubelet(ctx); isNew { // a failure only costs the longer watch
+		window = runtimeActs
 	}
-	say("checking for %v that the static pods stay stopped", f.window())
-	return f.watchPods(ctx)
-}
-
-// awaitsData reports whether a workload is an etcd as a node kit leaves it: held and empty.
-func (c *Control) awaitsData(w *host.Workload) bool {
-	dir, err := w.DataDir()
-	if w.Program != "etcd" || !w.Held || err != nil {
-		return false
-	}
-	d, err := disk.Inspect(c.Machine.Path(dir))
-	return err == nil && (!d.Exists || d.Empty)
+	say("checking for %v that the static pods stay stopped", window)
+	return f.watchPods(ctx, window)
 }
 
 // holdPod holds one static pod. If several files defined it, the kubelet may be about to start another one.
@@ -79,11 +67,25 @@ func (c *Control) holdPod(ctx context.Context, w *host.Workload) error {
 	if err := f.holdPods(ctx, w); err != nil || !f.copies {
 		return err
 	}
-	return f.watchPods(ctx)
+	return f.watchPods(ctx, c.kubeletWindow())
 }
 
 // kubeletWindow is the time after which the kubelet has read its directory again.
 func (c *Control) kubeletWindow() time.Duration { return c.Machine.ManifestCheck + settling }
+
+// RestartKubelet restarts a kubelet that is a running unit, and reports whether it has.
+func (c *Control) RestartKubelet(ctx context.Context) (bool, error) {
+	kubelet := c.Machine.Kubelet
+	if kubelet == nil || kubelet.Kind != host.Unit {
+		return false, nil
+	}
+	st, err := c.Services.State(ctx, kubelet.Unit)
+	if err != nil || st.PID <= 0 {
+		return false, err
+	}
+	err = c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
+	return err == nil, err
+}
 
 // A podFence stops static pods. A kubelet that has reached no API server since it started does not stop them.
 // It does not restart them either, once their manifests are gone.
@@ -92,28 +94,25 @@ type podFence struct {
 	pods      []*host.Workload
 	copies    bool              // several files defined a pod
 	idle      bool              // a pod had no process: the kubelet may have been starting one
+	ignored   bool              // the kubelet has not stopped a pod in time
 	signalled map[int]time.Time // when processes got SIGTERM
-	neverRan  bool              // etcd is held and empty, so the pods have nothing to finish
-	forgotten bool              // the kubelet has restarted since the manifests were parked
 }
 
-// window is the time for which a parked pod can still start.
-func (f *podFence) window() time.Duration {
-	if f.forgotten {
-		return runtimeActs
+func (f *podFence) holdAll(ctx context.Context, say func(string, ...any), all []*host.Workload) error {
+	var stops errgroup.Group // side by side, as each may take many seconds
+	var pods []*host.Workload
+	for _, w := range all {
+		say("stopping %s", w.Label())
+		if w.Kind == host.StaticPod {
+			pods = append(pods, w)
+		} else {
+			stops.Go(func() error { return f.control.Hold(ctx, w) })
+		}
 	}
-	return f.control.kubeletWindow()
-}
-
-// restartKubelet reports whether a new kubelet runs. A new kubelet knows no pod whose manifest is parked.
-// A failure only costs the usual waits.
-func (c *Control) restartKubelet(ctx context.Context) bool {
-	kubelet := c.Machine.Kubelet
-	if kubelet == nil || kubelet.Kind != host.Unit {
-		return false
+	if err := stops.Wait(); err != nil || len(pods) == 0 {
+		return err
 	}
-	st, err := c.Services.State(ctx, kubelet.Unit)
-	return err == nil && st.PID > 0 && c.Services.Do(ctx, verbTryRestart, kubelet.Unit) == nil
+	return f.holdPods(ctx, pods...)
 }
 
 // holdPods parks the manifests of pods, and returns when their processes have ended.
@@ -130,11 +129,15 @@ func (f *podFence) holdPods(ctx context.Context, pods ...*host.Workload) error {
 		}
 		f.pods, f.copies = append(f.pods, w), f.copies || several
 	}
-	f.forgotten = f.neverRan && len(pods) > 0 && c.restartKubelet(ctx)
-	if len(f.signalled) == 0 && !f.forgotten { // otherwise waiting for the kubelet has failed before
-		limit := min(kubeletActs, cmp.Or(c.Patience, kubeletActs))
-		gone := func() (bool, error) { return f.firstAlive() == nil, nil }
-		if _, err := pollFor(ctx, limit, gone); err != nil {
+	if !f.ignored {
+		// The kubelet learns of the manifests in their order. Once it has stopped the later pods, it will not
+		// start the first one again, which is the API server.
+		later, limit := pods[min(1, len(pods)-1):], settling
+		if pods[0].Program == "etcd" {
+			limit = min(kubeletActs, cmp.Or(c.Patience, kubeletActs))
+		}
+		gone, err := pollFor(ctx, limit, func() (bool, error) { return c.firstAlive(later) == nil, nil })
+		if f.ignored = !gone; err != nil {
 			return err
 		}
 	}
@@ -142,31 +145,29 @@ func (f *podFence) holdPods(ctx context.Context, pods ...*host.Workload) error {
 }
 
 // firstAlive returns a pod that has a process, or nil.
-func (f *podFence) firstAlive() *host.Workload {
-	for _, w := range f.pods {
-		if f.control.Machine.PodProcess(w) != 0 {
+func (c *Control) firstAlive(pods []*host.Workload) *host.Workload {
+	for _, w := range pods {
+		if c.Machine.PodProcess(w) != 0 {
 			return w
 		}
 	}
 	return nil
 }
 
-// endPods ends the processes of the pods in all their sandboxes, as the kubelet would.
+// endPods ends the processes of the pods in all their sandboxes. Only etcd gets the kubelet's grace period.
 func (f *podFence) endPods(ctx context.Context) error {
 	c := f.control
 	patience := cmp.Or(c.Patience, normalPatience)
-	grace := min(podGrace, patience/2)
-	if f.neverRan { // an API server without etcd would use the whole period
-		grace = time.Second
-	}
 	var left *host.Workload
 	var what string
 	gone, err := pollFor(ctx, patience, func() (_ bool, err error) {
 		for _, w := range f.pods {
-			for _, pid := range c.Machine.PodProcesses(w) {
-				if err := f.signalPod(w, pid, grace); err != nil && !errors.Is(err, unix.ESRCH) {
-					return false, fmt.Errorf("end %s: %w", w.Label(), err)
-				}
+			var grace time.Duration
+			if w.Program == "etcd" {
+				grace = min(podGrace, patience/2)
+			}
+			if err := f.signalPod(w, c.Machine.PodProcesses(w), grace); err != nil {
+				return false, err
 			}
 		}
 		for _, left = range f.pods {
@@ -182,8 +183,18 @@ func (f *podFence) endPods(ctx context.Context) error {
 	return explainRunning(left, what, patience)
 }
 
-// signalPod sends SIGTERM to a process once, and SIGKILL when the grace period is over.
-func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) error {
+// signalPod signals some processes of a pod. Those that have ended are no error.
+func (f *podFence) signalPod(w *host.Workload, pids []int, grace time.Duration) error {
+	for _, pid := range pids {
+		if err := f.signal(w, pid, grace); err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("end %s: %w", w.Label(), err)
+		}
+	}
+	return nil
+}
+
+// signal sends SIGTERM to a process once, and SIGKILL when the grace period is over, or if there is none.
+func (f *podFence) signal(w *host.Workload, pid int, grace time.Duration) error {
 	m := f.control.Machine
 	since, asked := f.signalled[pid]
 	if asked && time.Since(since) < grace || m.ProcDir() != "/proc" { // there, numbers have another meaning
@@ -197,7 +208,7 @@ func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) err
 	if !slices.Contains(m.PodProcesses(w), pid) { // the number may be another process's by now
 		return nil
 	}
-	if asked {
+	if asked || grace == 0 {
 		return platform.SignalProcess(fd, unix.SIGKILL)
 	}
 	if f.signalled == nil {
@@ -210,12 +221,12 @@ func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) err
 // maxReturns is how often held pods are ended again.
 const maxReturns = 3
 
-// watchPods returns when no pod has had a process for one interval of the kubelet.
-func (f *podFence) watchPods(ctx context.Context) error {
+// watchPods returns when no pod has had a process for some time.
+func (f *podFence) watchPods(ctx context.Context, window time.Duration) error {
 	var back *host.Workload
 	for range maxReturns {
-		returned, err := pollFor(ctx, f.window(), func() (bool, error) {
-			back = f.firstAlive()
+		returned, err := pollFor(ctx, window, func() (bool, error) {
+			back = f.control.firstAlive(f.pods)
 			return back != nil, nil
 		})
 		if err != nil || !returned {
@@ -237,6 +248,9 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 		return nil
 	}
 	limit := max(kubeletActs, c.kubeletWindow())
+	if len(c.stuckAPIServers(nil)) > 0 { // the kubelet may be waiting for one
+		limit = settling
+	}
 	began := time.Now()
 	runs, err := pollFor(ctx, limit, func() (bool, error) {
 		return c.Machine.PodProcess(w) != 0, c.CheckStart(ctx, w, began)
@@ -270,27 +284,25 @@ func pollFor(ctx context.Context, limit time.Duration, met func() (bool, error))
 func (c *Control) endStuckAPIServers(ctx context.Context, say func(string, ...any),
 	replaced *host.Workload,
 ) error {
-	m := c.Machine
-	for _, w := range m.Part("kube-apiserver") {
-		pids := m.PodProcesses(w)
-		if w.Kind != host.StaticPod || len(pids) == 0 || !c.lacksEtcd(w, replaced) {
-			continue
-		}
-		st, err := c.Services.State(ctx, m.Kubelet.Unit)
+	for _, w := range c.stuckAPIServers(replaced) {
+		st, err := c.Services.State(ctx, c.Machine.Kubelet.Unit)
 		if err != nil || !st.Running() { // nothing would start it again
 			return err
 		}
 		say("ending %s, which has no etcd and would delay the kubelet", w.Name)
-		for _, pid := range pids {
-			// After SIGTERM it would keep its port until its requests have timed out.
-			f := podFence{control: c, signalled: map[int]time.Time{pid: {}}}
-			err = f.signalPod(w, pid, 0)
-			if err != nil && !errors.Is(err, unix.ESRCH) {
-				return fmt.Errorf("end %s: %w", w.Label(), err)
-			}
+		// After SIGTERM it would keep its port until its requests have timed out.
+		if err := (&podFence{control: c}).signalPod(w, c.Machine.PodProcesses(w), 0); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// stuckAPIServers returns the static pods of API servers that run without their etcd.
+func (c *Control) stuckAPIServers(replaced *host.Workload) []*host.Workload {
+	return slices.DeleteFunc(c.Machine.Part("kube-apiserver"), func(w *host.Workload) bool {
+		return w.Kind != host.StaticPod || c.Machine.PodProcess(w) == 0 || !c.lacksEtcd(w, replaced)
+	})
 }
 
 // lacksEtcd reports whether an API server's only etcd is a static pod here that is down or being replaced.

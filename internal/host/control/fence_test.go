@@ -17,12 +17,12 @@ import (
 	"etcd-steward/internal/host"
 )
 
-// TestEndPods: a process that ignores SIGTERM is killed, and one that appears later is ended, too.
+// TestEndPods: a pod that comes back is ended again. Only etcd gets the time to shut down.
 func TestEndPods(t *testing.T) {
 	t.Parallel()
+	c := &Control{Machine: &host.Machine{Root: "/"}}
 	w := &host.Workload{Name: "pod", Kind: host.StaticPod}
 	w.Program = "pod-" + rand.Text() // no other process of the host has this name
-	c := &Control{Machine: &host.Machine{Root: "/"}}
 	startPod := func(script string) *lab.Process {
 		p := lab.Start(t, "pod", exec.Command("bash", "-c", script+"exec -a "+w.Program+" sleep 1000"))
 		lab.Eventually(t, time.Minute, "the process is found", func() error {
@@ -33,19 +33,26 @@ func TestEndPods(t *testing.T) {
 		})
 		return p
 	}
-	stubborn, late := startPod("trap '' TERM; "), startPod("")
-	f := podFence{
-		control: c, pods: []*host.Workload{w},
-		signalled: map[int]time.Time{stubborn.PID(): time.Now().Add(-podGrace)},
-	}
-	if err := f.watchPods(t.Context()); err != nil || f.firstAlive() != nil {
-		t.Fatalf("got %v, and processes %v", err, c.Machine.PodProcesses(w))
-	}
-	for want, p := range map[string]*lab.Process{"killed": stubborn, "terminated": late} {
+	wantEnd := func(p *lab.Process, want string) {
+		t.Helper()
 		if <-p.Done(); p.Err() == nil || !strings.Contains(p.Err().Error(), want) {
 			t.Errorf("got %v, want %s", p.Err(), want)
 		}
 	}
+	f := podFence{control: c, pods: []*host.Workload{w}}
+	back := startPod("")
+	if err := f.watchPods(t.Context(), time.Second); err != nil {
+		t.Fatal(err)
+	}
+	wantEnd(back, "killed")
+
+	stubborn, polite := startPod("trap '' TERM; "), startPod("")
+	f.signalled = map[int]time.Time{stubborn.PID(): time.Now().Add(-podGrace)}
+	if err := f.signalPod(w, c.Machine.PodProcesses(w), podGrace); err != nil {
+		t.Fatal(err)
+	}
+	wantEnd(stubborn, "killed")
+	wantEnd(polite, "terminated")
 }
 
 // TestStaleParkedCopy: a copy that was parked earlier does not take the place of the manifest.
@@ -78,22 +85,20 @@ func (r *restartLog) Do(context.Context, Verb, string) error {
 	return err
 }
 
-// TestFenceNeverRan: only a kubelet that has started without the manifests is not watched for its interval.
-func TestFenceNeverRan(t *testing.T) {
+// TestFenceWatches: only a kubelet that has started without the manifests is not watched for its interval.
+func TestFenceWatches(t *testing.T) {
 	const manifests, parked = "/etc/kubernetes/manifests/", "/etc/kubernetes/steward-parked/"
 	for name, c := range map[string]struct {
-		etcdIn, file string
-		kubelet      int
-		restarts     []int
+		etcdIn   string
+		kubelet  int
+		restarts []int
 	}{
-		"after a kit":          {parked, "/other", 7, []int{0}},
-		"etcd has data":        {parked, "/data/member/snap/db", 7, nil},
-		"etcd may be starting": {manifests, "/other", 7, nil},
-		"the unit is stopped":  {parked, "/other", 0, nil},
+		"after a kit":          {parked, 7, []int{0}},
+		"etcd may be starting": {manifests, 7, []int{0}},
+		"the unit is stopped":  {parked, 0, nil},
 	} {
 		root := t.TempDir()
 		fixture.Put(t, root, "proc/self/.keep", "")
-		fixture.Put(t, root, c.file, "")
 		fixture.Put(t, root, c.etcdIn+"etcd.yaml", "metadata: {name: etcd}\nspec:\n"+
 			"  containers: [{command: [etcd, --data-dir=/data], volumeMounts: [{name: d, mountPath: /data}]}]\n"+
 			"  volumes: [{name: d, hostPath: {path: /data}}]\n")
@@ -105,7 +110,7 @@ func TestFenceNeverRan(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			err := (&Control{Machine: m, Services: systemd}).Fence(t.Context(), t.Logf,
-				m.Part("kube-apiserver"), []*host.Workload{&m.Etcds[0]})
+				&m.Etcds[0], m.Part("kube-apiserver"), nil)
 			took := time.Since(began)
 			if err != nil || !slices.Equal(systemd.found, c.restarts) ||
 				(c.restarts == nil && took < m.ManifestCheck) || (c.restarts != nil && took > 5*time.Second) {

@@ -134,7 +134,7 @@ func holdAndReboot(t *testing.T, mem *machines.Member, c *control.Control, w *ho
 		}
 	}
 	for range 2 {
-		if err := c.Fence(t.Context(), say, []*host.Workload{w}); err != nil {
+		if err := c.Fence(t.Context(), say, w, nil, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

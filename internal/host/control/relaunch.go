@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -291,10 +289,8 @@ func (r *podRestart) awaitPod(ctx context.Context) error {
 		f := podFence{control: r.Control}
 		replaced = func() (bool, error) {
 			stale, _ := r.sortProcesses()
-			for _, pid := range stale {
-				if err := f.signalPod(r.w, pid, podGrace); err != nil && !errors.Is(err, unix.ESRCH) {
-					return false, fmt.Errorf("end %s: %w", r.w.Label(), err)
-				}
+			if err := f.signalPod(r.w, stale, podGrace); err != nil {
+				return false, err
 			}
 			return r.isReplaced()
 		}

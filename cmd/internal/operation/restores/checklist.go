@@ -3,12 +3,14 @@ package restores
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/timeline"
 	"etcd-steward/cmd/internal/operation/plans"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/address"
@@ -145,7 +147,7 @@ func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
 	}
 	if restartKubelets {
 		where := "node"
-		if c.isRecovery {
+		if c.isRecovery || len(c.Machine().Part("kube-apiserver")) > 0 {
 			where = "worker"
 		}
 		c.item("On every "+where+", restart the kubelet:", hint.F("{systemctl restart kubelet}"))
@@ -175,7 +177,11 @@ func (c checklist) kubectlSetting() []hint.Text {
 	return []hint.Text{hint.F("{export %s}", "KUBECONFIG="+client.Kubeconfig())}
 }
 
-// addWayBack names the last revision before the restore. A time could lie after the recorder's last mark.
+// lastUpload is how long after the fence a daemon may still be storing the old cluster's last changes.
+const lastUpload = 12 * time.Second
+
+// addWayBack names the last revision before the restore, if the store has it. A time could lie after the
+// recorder's last mark.
 func (c checklist) addWayBack(ctx context.Context) {
 	if c.at == nil || c.basis.Clone || c.basis.Moved || isLocal(c.Session) {
 		return
@@ -187,8 +193,21 @@ func (c checklist) addWayBack(ctx context.Context) {
 		return
 	}
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
-	last, err := point.Locate(ctx, r, replaced, point.Options{})
-	if err != nil || last.Revision <= c.at.Revision {
+	party, end := c.basis.OldEnd(c.state, replaced.Timeline.Cluster)
+	var patience time.Duration
+	if mark, _, _ := r.Marks().Recorded(ctx, replaced.Timeline); c.fenced.Sub(mark.Time) < timeline.LiveGrace {
+		patience = time.Until(c.fenced.Add(lastUpload))
+	}
+	var last *point.Located
+	isStored, err := wait.Until(ctx, time.Second/2, patience, func() (bool, error) {
+		last, err = point.Locate(ctx, r, replaced, point.Options{})
+		return err == nil && last.Revision >= end, err
+	})
+	if err == nil && !isStored {
+		c.item(fmt.Sprintf("Check the data. The store LACKS the discarded writes after revision %d. "+
+			"Only the old data on %s has them, up to %d.", last.Revision, party, end))
+	}
+	if !isStored || last.Revision <= c.at.Revision {
 		return
 	}
 	back := hint.F("{steward recover --to-revision %d}", last.Revision)

@@ -36,6 +36,7 @@ type Finished struct {
 	*session.Session
 	basis   cluster.Basis
 	status  *plan.Status
+	state   *plan.State
 	at      *point.Located // that of the kind
 	isFirst bool
 	// fenced is a time at which no API server of the plan ran, by this machine's clock.

@@ -184,7 +184,7 @@ func (k *Kind) runPart(ctx context.Context, all *plans.Plans, r *plan.Runner, p 
 		return err
 	}
 	rememberLeftOut(s, b)
-	k.Finished = &Finished{Session: s, basis: b, status: st, at: k.at, isFirst: first}
+	k.Finished = &Finished{Session: s, basis: b, status: st, at: k.at, isFirst: first, state: state}
 	if step := state.Steps[cluster.StepName(cluster.Replace, 0, party)]; step != nil {
 		k.Finished.fenced = step.Began
 	}

@@ -49,7 +49,7 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 	case ProbeLock:
 		return j.probeLock(ctx)
 	case NoteFormer:
-		return Outcome{}, noteFormer(j.Base, j.Members)
+		return Outcome{}, j.updateFormer(ctx)
 	case Restart:
 		return Outcome{}, j.restart(ctx)
 	case FetchURLs:
@@ -76,13 +76,16 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 // restartKubelet empties its caches, which are of the data that was replaced. It also ends the pauses between
 // the starts of an API server that has failed without its etcd.
 func (j *job) restartKubelet(ctx context.Context) error {
-	m := j.Base.Machine()
-	err := install.RestartKubelet(ctx, m, j.Base.Note)
-	if err != nil {
-		return err
+	m, marks := j.Base.Machine(), marksOf(j.Base)
+	isDone := marks.isRestore() && len(m.Part("kube-apiserver")) > 0 && m.KubeletRuns() // by the plan
+	if !isDone {
+		if err := install.RestartKubelet(ctx, m, j.Base.Note); err != nil {
+			return err
+		}
 	}
-	_, hadStray := marksOf(j.Base).read(strayMark)
+	_, hadStray := marks.read(strayMark)
 	for _, w := range m.Part("kube-apiserver") {
+		var err error
 		if hadStray { // its cache would go on from that etcd's revision, and lack everything before
 			j.Base.Note("restarting %s", w.Label())
 			err = control.New(m).Relaunch(ctx, w, j.Base.Note, nil)
@@ -228,6 +231,7 @@ func (j *job) handOver(ctx context.Context) (Outcome, error) {
 	printUnprotected(s, unprotected)
 	left, isRestore := marksOf(j.Base).read(leftMark)
 	if isRestore {
+		shareFormer(ctx, s, true)
 		return Outcome{Left: left, Unprotected: unprotected.String()}, nil
 	}
 	a := marksOf(j.Base).newAddress()

@@ -131,7 +131,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if f.NeedsKit() {
 		f.Store.ClientURLs = slices.DeleteFunc(store.ClientURLs, address.IsLoopback)
 	}
-	f.Former, err = readFormer(l.Session)
+	err = l.findFormer(ctx, in.View)
 	if err != nil {
 		return err
 	}

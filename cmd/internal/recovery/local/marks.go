@@ -10,11 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/cmd/internal/recovery"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/atomicfile"
-	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
@@ -71,6 +68,11 @@ func (m marks) read(name string) (string, bool) {
 }
 
 func (m marks) noteChange(by string) error { return m.write(changedMark, by) }
+
+func (m marks) isRestore() bool {
+	by, isChanged := m.read(changedMark)
+	return isChanged && by != byRejoin && by != byCard && by != byOther
+}
 
 // A request is how a person has asked for a restore.
 type request struct {
@@ -129,38 +131,4 @@ func (m marks) forget() error {
 		}
 	}
 	return nil
-}
-
-// formerMark has the voters that are expected back. Each etcd of the machine has its own.
-func formerMark(c *session.Session) string {
-	cluster := c.Typed(session.Cluster)
-	if c.Value(session.Etcd) == "" && cluster == "" {
-		return "former"
-	}
-	return "former-" + filepath.Base(cluster+"-"+c.Value(session.Etcd))
-}
-
-func noteFormer(c *session.Session, voters []recovery.Member) error {
-	marks := marksOf(c)
-	if len(voters) == 0 {
-		err := os.Remove(filepath.Join(marks.dir, formerMark(c)))
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		return err
-	}
-	return atomicfile.WriteState(marks.dir, formerMark(c), voters)
-}
-
-func readFormer(c *session.Session) ([]recovery.Member, error) {
-	file := filepath.Join(marksOf(c).dir, formerMark(c))
-	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	voters, err := atomicfile.ReadState[[]recovery.Member](filepath.Split(file))
-	if err != nil {
-		return nil, fail.Hint(fmt.Errorf("read which voters are expected back, from %s: %w", file, err),
-			hint.F("to go on without that list: {mv %s %[1]s.damaged}", file))
-	}
-	return voters, nil
 }

@@ -196,7 +196,12 @@ func (j *job) kit(o planner.KitOptions) call {
 func (j *job) kind(s *session.Session) restores.Kind {
 	marks := marksOf(j.Base)
 	return restores.Kind{Kit: j.Kit, Recovery: &restores.Recovery{
-		Agreed:   func(ctx context.Context) error { return members.Dismiss(ctx, s, j.Removes) },
+		Agreed: func(ctx context.Context) error {
+			if len(j.Removes) > 0 { // for the cluster that a rollback brings back
+				defer shareFormer(ctx, s, true)
+			}
+			return members.Dismiss(ctx, s, j.Removes)
+		},
 		KeepKeys: func(keys []byte) error { return marks.write(keysMark, string(keys)) },
 		Opened: func(p restores.OpenPlan) error {
 			j.opened(p)

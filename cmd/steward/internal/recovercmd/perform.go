@@ -193,15 +193,18 @@ func (r *run) lead(ctx context.Context, step local.Step, first *master, secrets 
 
 // follow joins a plan on a master, if that has a part in it.
 func (r *run) follow(ctx context.Context, leading local.Step, m *master, p restores.OpenPlan) error {
-	err := m.look(ctx)
-	if err != nil || m.facts.Plan == nil || !m.facts.Plan.Mine {
-		return err
+	self := m.facts.Self.Name
+	isNamed := slices.Contains(p.Others, self) && !slices.Contains(r.wishes.Gone, self)
+	if !isNamed || m.facts.Blank || r.wishes.Mapped || leading.Action == recovery.Continue { // ask the plan
+		if err := m.look(ctx); err != nil || m.facts.Plan == nil || !m.facts.Plan.Mine {
+			return err
+		}
 	}
 	step := local.Step{Agreed: true, Kit: leading.Kit}
 	step.Action, step.Plan = recovery.Continue, p.ID
 	secrets := m.lent
 	secrets.PlanCode = p.Code
-	_, err = m.Do(ctx, step, secrets, ignorePlan)
+	_, err := m.Do(ctx, step, secrets, ignorePlan)
 	return err
 }
 
