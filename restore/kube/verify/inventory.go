@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"os"
 	"slices"
@@ -25,7 +26,7 @@ type InventoryEntry struct {
 	Deleting bool
 	UID      string // "" if it is unreadable
 
-	offset             int64
+	created, offset    int64
 	keySize, valueSize int
 }
 
@@ -95,7 +96,7 @@ func (v *Inventory) readObjects(ctx context.Context) error {
 		}
 		e := InventoryEntry{
 			Revision: o.Revision, Expires: o.Lease != 0,
-			offset: offset, keySize: len(o.Key), valueSize: len(o.Stored()),
+			created: o.Created, offset: offset, keySize: len(o.Key), valueSize: len(o.Stored()),
 		}
 		if m, err := o.Meta(); err == nil {
 			e.Deleting, e.UID = m.DeletionTimestamp != nil, string(m.UID)
@@ -145,18 +146,42 @@ func (v *Inventory) Find(r kube.Ref) (InventoryEntry, bool) {
 // Keys returns the encryption keys that an API server needs.
 func (v *Inventory) Keys() []*KeyUse { return v.keys }
 
+// Objects yields what the reader would, without another pass over the change log, and without events.
+func (v *Inventory) Objects(_ context.Context, q kube.Query) iter.Seq2[*kube.Object, error] {
+	return func(yield func(*kube.Object, error) bool) {
+		for _, t := range v.Types() {
+			if len(q.Types) > 0 && !slices.ContainsFunc(q.Types, func(u kube.Type) bool { return u.Ref("", "") == t }) {
+				continue
+			}
+			for _, r := range slices.SortedFunc(maps.Keys(v.types[t]), CompareRefs) {
+				if o, err := v.read(r); (err != nil || q.Matches(o)) && !yield(o, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // Load returns an object as it was at the restore point. Its errors include those of kube.Object.Decode.
 func (v *Inventory) Load(r kube.Ref) (*unstructured.Unstructured, error) {
+	o, err := v.read(r)
+	if err != nil {
+		return nil, err
+	}
+	return o.Decode()
+}
+
+func (v *Inventory) read(r kube.Ref) (*kube.Object, error) {
 	e, found := v.Find(r)
 	stored := make([]byte, e.keySize+e.valueSize)
 	if _, err := v.file.ReadAt(stored, e.offset); err != nil {
 		return nil, fmt.Errorf("read %s from the index of the backup: %w", r, err)
 	}
 	o, ok := v.reader.Object(revision.KeyValue{
-		Key: stored[:e.keySize], Value: stored[e.keySize:], ModRevision: e.Revision,
+		Key: stored[:e.keySize], Value: stored[e.keySize:], ModRevision: e.Revision, CreateRevision: e.created,
 	})
 	if !found || !ok {
 		return nil, fmt.Errorf("%s not found in the backup", r)
 	}
-	return o.Decode()
+	return o, nil
 }

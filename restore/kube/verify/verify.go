@@ -61,11 +61,12 @@ type Result struct {
 // A checker is the state that one round leaves to the next.
 type checker struct {
 	Options
-	servers  *ServerChecker
-	comparer *DriftComparer
-	monitor  *vitals.Monitor // nil until an API server is reliable
-	moved    *MovedSite      // nil without a map
-	unread   string          // see kube.Reader.Unread
+	inventory *Inventory
+	servers   *ServerChecker
+	comparer  *DriftComparer
+	monitor   *vitals.Monitor // nil until an API server is reliable
+	moved     *MovedSite      // nil without a map
+	unread    string          // see kube.Reader.Unread
 
 	// The last comparison of objects, and when the next one is due.
 	counts   DriftCounts
@@ -98,7 +99,7 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 	}
 	r := o.Restore
 	c := &checker{
-		Options: o, unread: unread, moved: site,
+		Options: o, inventory: backup, unread: unread, moved: site,
 		servers: NewServerChecker(ServerOptions{
 			Client: o.Client.WithoutRetries(), Backup: backup, Etcd: o.Etcd, Revision: r.Revision,
 			NewRevision: r.NewRevision, Restored: r.Time, Addresses: o.APIServers,
@@ -234,7 +235,7 @@ const CheckPostponed = "postponed"
 func (c *checker) checkVitals(ctx context.Context, types *api.Discovery, r *Result) (err error) {
 	if c.monitor == nil {
 		c.monitor, err = vitals.New(ctx, vitals.Options{
-			Client: c.Client, Backup: c.Backup,
+			Client: c.Client, Backup: c.inventory,
 			Revision: c.Restore.Revision, NewRevision: c.Restore.NewRevision,
 			PodCanary: c.PodCanary, AccountKeys: c.AccountKeys, Servers: c.servers.Ready,
 			Accepted: c.Accepted.HasObject,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -25,7 +26,9 @@ import (
 // Options configure a Monitor.
 type Options struct {
 	Client *api.Client
-	Backup *kube.Reader
+	Backup interface {
+		Objects(context.Context, kube.Query) iter.Seq2[*kube.Object, error]
+	}
 	// Revision is the restore point, and NewRevision the revision at which the restored etcd started.
 	Revision, NewRevision int64
 	// PodCanary is the image of a pod to start. If it is empty, no pod is created.

@@ -78,6 +78,8 @@ func Verify(ctx context.Context, s *session.Session, v Request) (err error) {
 			return s.Usage("--api-server: %w", err)
 		}
 	}
+	ctx, cache := source.ShareReads(ctx, s)
+	defer cache.Close()
 	stored, err := v.Objects.OpenRepo(ctx, s, &source.Request{Use: source.Reading})
 	if err != nil {
 		return err

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -223,4 +225,16 @@ func (src *Source) reportPassedOver(newest, instead *point.Located, unlocated er
 	}
 	src.session.Note("passing over %s; %s", what, selects)
 	return nil
+}
+
+// ShareReads returns a context whose queries of the change log share one listing and one download of each
+// segment. The caller closes the cache.
+func ShareReads(ctx context.Context, s *session.Session) (context.Context, *repo.SegmentCache) {
+	dir, err := s.Silent().SpoolDir() // the search reports a directory that it cannot use
+	if err != nil || os.MkdirAll(dir, 0o700) != nil {
+		dir = foreign.TempDir()
+	}
+	ctx, cache := repo.WithSegmentCache(ctx, dir)
+	cache.KeepListings()
+	return ctx, cache
 }

@@ -3,15 +3,12 @@ package command
 import (
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"etcd-steward/backup/changelog"
-	"etcd-steward/backup/foreign"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/session/source"
 	"etcd-steward/internal/fail"
@@ -239,17 +236,12 @@ func ObjectFlags(o *source.Objects) []*Flag {
 	return append(FileFlags(&o.File), Rare(append(own, StandbyFlags(&o.Standby)...)...)...)
 }
 
-// Searching wraps a command that reads keys or objects of the change log. Its queries share one listing and
-// one download of each segment, use the indexes, and show their progress.
+// Searching wraps a command that reads keys or objects of the change log. Its queries use the indexes, and
+// show their progress.
 func Searching(run func(context.Context, *Call) error) func(context.Context, *Call) error {
 	return func(ctx context.Context, s *Call) error {
-		dir, err := s.Silent().SpoolDir() // the search reports a directory that it cannot use
-		if err != nil || os.MkdirAll(dir, 0o700) != nil {
-			dir = foreign.TempDir()
-		}
-		ctx, cache := repo.WithSegmentCache(ctx, dir)
+		ctx, cache := source.ShareReads(ctx, s.Session)
 		defer cache.Close()
-		cache.KeepListings()
 		return run(s.ShowProgress(changelog.AllowIndexes(ctx)), s)
 	}
 }
