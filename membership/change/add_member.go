@@ -202,15 +202,25 @@ type pursuit struct {
 	hold, noProgress time.Duration
 
 	since sample    // from when on it has been near
+	level time.Time // from when on it has lacked no more than levelLag
 	best  uint64    // the last entry that it was seen to have applied
 	moved time.Time // when that changed
 }
 
+// levelLag is what a busy leader appends between its answer and the learner's.
+const levelLag = 10
+
 // add evaluates a sample. ready: the learner has been near for `hold`, and is not further behind than at its
-// begin, apart from entries between two answers. stalled: it is not near, and has not moved for `noProgress`.
+// begin, apart from entries between two answers. One that stays level has no lag that could grow, so a fifth
+// of that time suffices. stalled: it is not near, and has not moved for `noProgress`.
 func (p *pursuit) add(x sample) (ready, stalled bool, text string) {
 	if x.learner > p.best || p.moved.IsZero() {
 		p.best, p.moved = max(p.best, x.learner), x.at
+	}
+	if !x.near() || x.lag() > levelLag {
+		p.level = time.Time{}
+	} else if p.level.IsZero() {
+		p.level = x.at
 	}
 	if !x.near() {
 		p.since = sample{}
@@ -223,8 +233,8 @@ func (p *pursuit) add(x sample) (ready, stalled bool, text string) {
 	if p.since.at.IsZero() || x.lag() > p.since.lag()+membership.MaxLag { // it falls behind again
 		p.since = x
 	}
-	return x.at.Sub(p.since.at) >= p.hold, false,
-		fmt.Sprintf("it lacks %d entries; watching it for %v", x.lag(), p.hold)
+	return x.at.Sub(p.since.at) >= p.hold || !p.level.IsZero() && x.at.Sub(p.level) >= p.hold/5, false,
+		fmt.Sprintf("it lacks %d entries; watching it for up to %v", x.lag(), p.hold)
 }
 
 // promote makes the learner a voter, once etcd agrees that it has caught up and every voter is up.

@@ -16,8 +16,14 @@ func TestPursuit(t *testing.T) {
 	for name, points := range map[string][]point{
 		"idle and equal": {
 			{0, 50, 50, false, false},
-			{9, 50, 50, false, false},
-			{10, 50, 50, true, false},
+			{1, 50, 50, false, false},
+			{2, 50, 50, true, false},
+		},
+		"level only at times": {
+			{0, 50, 50, false, false},
+			{1, 90, 60, false, false},
+			{2, 99, 99, false, false},
+			{4, 150, 145, true, false},
 		},
 		"near, and getting nearer": {
 			{0, 5000, 4200, false, false},
@@ -79,7 +85,7 @@ func TestPursuitNeverEarly(t *testing.T) {
 	readies := 0
 	for range 500 {
 		p := pursuit{hold: 10 * time.Second, noProgress: time.Minute}
-		nearSince := time.Time{}
+		nearSince, level := time.Time{}, 0
 		leader := uint64(rnd.IntN(5000))
 		for second := range 120 {
 			leader += uint64(rnd.IntN(300))
@@ -94,7 +100,10 @@ func TestPursuitNeverEarly(t *testing.T) {
 				nearSince = x.at
 			}
 			ready, stalled, _ := p.add(x)
-			if ready && (nearSince.IsZero() || x.at.Sub(nearSince) < p.hold || stalled) {
+			if level++; x.lag() > levelLag {
+				level = 0
+			}
+			if ready && (nearSince.IsZero() || x.at.Sub(nearSince) < p.hold && level < 3 || stalled) {
 				t.Fatalf("seed %d: ready after %v", seed, x.at.Sub(nearSince))
 			}
 			if ready {
