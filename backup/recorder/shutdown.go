@@ -27,8 +27,9 @@ var errShuttingDown = errors.New("the member is shutting down")
 // awaitShutdown ends the session once a member that shuts down has sent its events.
 func (s *session) awaitShutdown(ctx context.Context) {
 	conn := s.m.cli.ActiveConnection()
-	// This stream has no watch. It outlasts the session, and ends with the connection.
-	_, _ = newWatchStream(context.WithoutCancel(ctx), conn, WatchOptions{From: 1}) // it only delays the member
+	// This stream has no watch. It outlasts the session, and ends with the connection. If it cannot be
+	// opened, the member only leaves earlier.
+	_, _ = newWatchStream(context.WithoutCancel(ctx), conn, WatchOptions{From: 1})
 	if !conn.WaitForStateChange(ctx, connectivity.Ready) || wait.Sleep(ctx, settleTime) != nil {
 		return
 	}

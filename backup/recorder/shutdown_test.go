@@ -29,7 +29,7 @@ func (r *rig) startUnhurried(tls bool) (*running, string) {
 	r.t.Cleanup(func() { _ = file.Close() })
 	o.Flush, o.TurnTTL, o.Log = time.Hour, time.Hour, slog.New(slog.NewTextHandler(file, nil))
 	if tls {
-		o.Cluster.Access.TLS = r.c.TLSConfig(r.t)
+		o.Cluster.TLS = r.c.TLSConfig(r.t)
 	}
 	run := r.start(o)
 	run.awaitReceived(r.put(3))
@@ -59,14 +59,17 @@ func (run *running) awaitSegment(rev int64) {
 // TestMemberEnds: the last writes are stored at once, and etcd does not have to break the watch off.
 func TestMemberEnds(t *testing.T) {
 	t.Parallel()
-	for _, o := range []lab.EtcdOptions{{Version: "3.5", TLS: true}, {Version: "3.6"}, {Version: "3.7", TLS: true}} {
+	for _, o := range []lab.EtcdOptions{
+		{Version: "3.5", TLS: true}, {Version: "3.6"}, {Version: "3.7", TLS: true},
+	} {
 		t.Run(o.Version, func(t *testing.T) {
 			r := newRig(t, o)
 			run, log := r.startUnhurried(o.TLS)
 			last := r.put(20)
 			r.c.Stop(0)
 			run.awaitSegment(last)
-			if text := string(forge.Must(os.ReadFile(log))); !strings.Contains(text, errShuttingDown.Error()) {
+			text := string(forge.Must(os.ReadFile(log)))
+			if !strings.Contains(text, errShuttingDown.Error()) {
 				t.Errorf("the recorder has not left the member:\n%s", text)
 			}
 			r.c.Restart(t, 0)
@@ -114,7 +117,7 @@ func TestRestoreIsRolledBack(t *testing.T) {
 	id := object.ClusterID(forge.Must(restored.Client(t).Get(t.Context(), "key")).Header.ClusterId)
 	restored.Stop(0)
 	o := r.options()
-	o.TurnTTL, o.Cluster.Access.Endpoints = time.Hour, append(r.c.Endpoints(), restored.Endpoints()...)
+	o.TurnTTL, o.Cluster.Endpoints = time.Hour, append(r.c.Endpoints(), restored.Endpoints()...)
 	run := r.start(o)
 	run.has(SignalFirst)
 	run.waitStored(r.put(3))
@@ -133,8 +136,8 @@ func TestRestoreIsRolledBack(t *testing.T) {
 	}
 
 	r.c.Stop(0)
-	if err := errors.Join(r.repo.AddSuccessor(t.Context(), repo.Successor{ClusterID: id, Restored: time.Now()}),
-		timeline.NoteRestore(t.Context(), r.repo, id, 1)); err != nil {
+	err := r.repo.AddSuccessor(t.Context(), repo.Successor{ClusterID: id, Restored: time.Now()})
+	if err = errors.Join(err, timeline.NoteRestore(t.Context(), r.repo, id, 1)); err != nil {
 		t.Fatal(err)
 	}
 	restored.Restart(t, 0)

@@ -105,7 +105,8 @@ func TestOutageWithSlowKubelet(t *testing.T) {
 	_, screen := d.outcome(run)
 	writer.Finish(t)
 	now := strings.Fields(slow.Must(t, "pgrep", "^(etcd|kube-)"))
-	if len(now) != len(old) || slices.ContainsFunc(old, func(pid string) bool { return slices.Contains(now, pid) }) {
+	stillRuns := func(pid string) bool { return slices.Contains(now, pid) }
+	if len(now) != len(old) || slices.ContainsFunc(old, stillRuns) {
 		t.Errorf("the processes were %v, and are %v", old, now)
 	}
 	d.recovers(d.laptop, printed(t, screen, printedWayBack))

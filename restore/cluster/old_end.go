@@ -38,7 +38,8 @@ func (b Basis) OldEnd(st *plan.State, of object.ClusterID) (party string, last o
 	for _, p := range b.Parties() {
 		var end oldEnd
 		step := st.Steps[StepName(Fence, 0, p)]
-		if step != nil && json.Unmarshal(step.Result, &end) == nil && end.Cluster == of && end.Revision > last {
+		isKnown := step != nil && json.Unmarshal(step.Result, &end) == nil
+		if isKnown && end.Cluster == of && end.Revision > last {
 			party, last = p, end.Revision
 		}
 	}

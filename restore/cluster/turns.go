@@ -29,8 +29,8 @@ func (j *job) awaitOthers(ctx context.Context, each time.Duration, isMet func(co
 	}
 }
 
-// awaitTurnToStop lets the members stop one after the other. A leader waits seven seconds for a successor that
-// is stopping too, and the recorder must move to a member that still runs.
+// awaitTurnToStop lets the members stop one after the other. A leader waits seven seconds for a successor
+// that is stopping too, and the recorder must move to a member that still runs.
 func (j *job) awaitTurnToStop(ctx context.Context) {
 	j.awaitOthers(ctx, 2*j.pace.Poll, func(ctx context.Context, m Member) bool {
 		at, _ := firstAnswering(ctx, m.PeerURLs)

@@ -150,7 +150,8 @@ func (v *Inventory) Keys() []*KeyUse { return v.keys }
 func (v *Inventory) Objects(_ context.Context, q kube.Query) iter.Seq2[*kube.Object, error] {
 	return func(yield func(*kube.Object, error) bool) {
 		for _, t := range v.Types() {
-			if len(q.Types) > 0 && !slices.ContainsFunc(q.Types, func(u kube.Type) bool { return u.Ref("", "") == t }) {
+			isIt := func(u kube.Type) bool { return u.Ref("", "") == t }
+			if len(q.Types) > 0 && !slices.ContainsFunc(q.Types, isIt) {
 				continue
 			}
 			for _, r := range slices.SortedFunc(maps.Keys(v.types[t]), CompareRefs) {
@@ -178,7 +179,8 @@ func (v *Inventory) read(r kube.Ref) (*kube.Object, error) {
 		return nil, fmt.Errorf("read %s from the index of the backup: %w", r, err)
 	}
 	o, ok := v.reader.Object(revision.KeyValue{
-		Key: stored[:e.keySize], Value: stored[e.keySize:], ModRevision: e.Revision, CreateRevision: e.created,
+		Key: stored[:e.keySize], Value: stored[e.keySize:], ModRevision: e.Revision,
+		CreateRevision: e.created,
 	})
 	if !found || !ok {
 		return nil, fmt.Errorf("%s not found in the backup", r)

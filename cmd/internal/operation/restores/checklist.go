@@ -195,7 +195,8 @@ func (c checklist) addWayBack(ctx context.Context) {
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
 	party, end := c.basis.OldEnd(c.state, replaced.Timeline.Cluster)
 	var patience time.Duration
-	if mark, _, _ := r.Marks().Recorded(ctx, replaced.Timeline); c.fenced.Sub(mark.Time) < timeline.LiveGrace {
+	mark, _, _ := r.Marks().Recorded(ctx, replaced.Timeline) // without one, no daemon has recorded
+	if c.fenced.Sub(mark.Time) < timeline.LiveGrace {
 		patience = time.Until(c.fenced.Add(lastUpload))
 	}
 	var last *point.Located
