@@ -80,6 +80,7 @@ func (q *quietMember) Watch(s pb.Watch_WatchServer) error {
 			asked <- req
 		}
 	}()
+	var wrote chan int64 // a stream without a watch gets no events
 	for {
 		var send []*pb.WatchResponse
 		select {
@@ -88,6 +89,7 @@ func (q *quietMember) Watch(s pb.Watch_WatchServer) error {
 				return nil
 			}
 			if c := req.GetCreateRequest(); c != nil {
+				wrote = q.wrote
 				send = append(send, &pb.WatchResponse{Header: q.header(), Created: true})
 				if from, to := c.StartRevision, q.rev.Load(); from <= to {
 					send = append(send, q.events(from, to))
@@ -96,7 +98,7 @@ func (q *quietMember) Watch(s pb.Watch_WatchServer) error {
 				q.progress.Add(1)
 				send = append(send, &pb.WatchResponse{Header: q.header(), WatchId: -1})
 			}
-		case rev := <-q.wrote:
+		case rev := <-wrote:
 			q.rev.Store(rev)
 			send = append(send, q.events(rev, rev))
 		}

@@ -117,7 +117,7 @@ type Recorder struct {
 
 	usersPace   demandPace
 	interrupted atomic.Bool // a problem was logged, and no event has come since
-	leaving     *time.Timer // closes the connection to a member that is shutting down
+	leaving     func()      // closes the connection to a member that is shutting down
 }
 
 const (
@@ -234,6 +234,7 @@ func (r *Recorder) record(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer r.letGo()
 	wg.Go(func() { r.flushLate(ctx) })
 	var again retries
 	reached := time.Now()

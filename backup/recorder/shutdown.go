@@ -3,6 +3,7 @@ package recorder
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -27,6 +28,9 @@ var errShuttingDown = errors.New("the member is shutting down")
 // awaitShutdown ends the session once a member that shuts down has sent its events.
 func (s *session) awaitShutdown(ctx context.Context) {
 	conn := s.m.cli.ActiveConnection()
+	if conn.GetState() != connectivity.Ready { // then no watch can be opened on it either
+		return
+	}
 	// This stream has no watch. It outlasts the session, and ends with the connection. If it cannot be
 	// opened, the member only leaves earlier.
 	_, _ = newWatchStream(context.WithoutCancel(ctx), conn, WatchOptions{From: 1})
@@ -49,12 +53,17 @@ func (r *Recorder) leave(m *member, why error) {
 		return
 	}
 	r.letGo()
-	r.leaving = time.AfterFunc(handoverLimit, m.close)
+	end := sync.OnceFunc(m.close)
+	limit := time.AfterFunc(handoverLimit, end)
+	r.leaving = func() {
+		limit.Stop()
+		end()
+	}
 }
 
 // letGo lets the member of the previous session finish its shutdown.
 func (r *Recorder) letGo() {
-	if r.leaving != nil && r.leaving.Stop() {
-		r.leaving.Reset(0)
+	if r.leaving != nil {
+		r.leaving()
 	}
 }
