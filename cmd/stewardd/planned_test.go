@@ -23,8 +23,10 @@ func TestPlannedRestore(t *testing.T) {
 		name: "a", schedule: yearly, changes: "flush: 1s", top: "notify: {after: 1s}",
 		more: "  health: {interval: 1s}",
 	})
-	d.run(credentials)
+	d.run() // without the URLs: the first backup can take longer than notify.after
 	d.awaitLog(time.Minute, "backup done")
+	d.term()
+	d.run(credentials)
 	d.awaitRecorded(time.Minute, r.put(3))
 
 	p := forge.Must(plan.New(plan.Plan{
