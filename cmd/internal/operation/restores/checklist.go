@@ -194,6 +194,9 @@ func (c checklist) addWayBack(ctx context.Context) {
 	}
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
 	party, end := c.basis.OldEnd(c.state, replaced.Timeline.Cluster)
+	if end <= c.at.Revision { // the restored cluster has it, as after a survivor's restore
+		end = 0
+	}
 	var patience time.Duration
 	mark, _, _ := r.Marks().Recorded(ctx, replaced.Timeline) // without one, no daemon has recorded
 	if c.fenced.Sub(mark.Time) < timeline.LiveGrace {
@@ -206,7 +209,7 @@ func (c checklist) addWayBack(ctx context.Context) {
 	})
 	if err == nil && !isStored {
 		c.item(fmt.Sprintf("Check the data. The store LACKS the discarded writes after revision %d. "+
-			"Only the old data on %s has them, up to %d.", last.Revision, party, end))
+			"Only the old data on %s has them, up to %d.", max(last.Revision, c.at.Revision), party, end))
 	}
 	if !isStored || last.Revision <= c.at.Revision {
 		return
