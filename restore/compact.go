@@ -33,7 +33,7 @@ func provenPath(dataDir string) string {
 	return filepath.Join(dataDir, "member", "steward-restore.json")
 }
 
-// dropsHistory reports whether a db file of that size is replaced by a copy without history.
+// dropsHistory reports whether a db file of that size is replaced by a copy without history, if that gains.
 func (p *Plan) dropsHistory(size int64, fromStandby bool) bool {
 	policy := p.options.History
 	if p.Bump == 0 && !policy.AsIfBumped {
@@ -51,6 +51,10 @@ func (p *Plan) dropHistory(ctx context.Context) error {
 	st, err := os.Stat(path)
 	if err != nil || !p.dropsHistory(st.Size(), trustsStandby(p.StandbyUse)) {
 		return err
+	}
+	gains, err := dbfile.CopyGains(ctx, path, p.options.History.Quota)
+	if p.isLean = !gains; err != nil || p.isLean {
+		return reportDamage(ctx, err, damagedHint)
 	}
 	p.options.beforeStep("compact")
 	done := p.reportStage("compact")
@@ -140,7 +144,7 @@ func (p *Plan) sizeNotes(size int64) (notes []string) {
 	switch {
 	case p.noRoom != nil:
 		history, notes = dbfile.HistoryNeedless, []string{p.noRoom.Error()}
-	case p.proven == nil:
+	case p.proven == nil && !p.isLean:
 		history = dbfile.HistoryExact
 	}
 	quota := p.options.History.Quota

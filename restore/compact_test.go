@@ -270,3 +270,33 @@ func TestMembersWithAndWithoutHistory(t *testing.T) {
 		})
 	}
 }
+
+// TestOnlyGainsAreCopied: near its quota, a database is copied if it has history, and not otherwise.
+func TestOnlyGainsAreCopied(t *testing.T) {
+	ctx, w := t.Context(), recordedInFolder(t, "3.6")
+	lab.Fill(t, w.cli, lab.FillOptions{Keys: 8000, ValueSize: 1024})
+	for _, c := range []struct {
+		name     string
+		writes   int
+		quota    float64 // against the snapshot's size
+		isCopied bool
+	}{
+		{"each key written once", 1, 1.2, false},
+		{"the same over the quota", 1, 0.5, false},
+		{"a little history, and hardly any room", 3, 1.001, true},
+		{"much history", 30, 1.2, true},
+	} {
+		rev := w.churn(t, c.writes, 50_000)
+		w.snapshot(t)
+		o := w.bumped(t, rev)
+		o.History.Quota = conf.Quota(c.quota * float64(forge.Must(Prepare(ctx, o)).Source.Size))
+		p := forge.Must(Prepare(ctx, o))
+		res := forge.Must(p.Execute(ctx))
+		if isCopied := p.proven != nil; isCopied != c.isCopied {
+			t.Errorf("%s: copied is %v, want %v", c.name, isCopied, c.isCopied)
+		}
+		if text := fmt.Sprint(res.Warnings); strings.Contains(text, "--bump-revision") {
+			t.Errorf("%s: advises a bump, which it has: %s", c.name, text)
+		}
+	}
+}

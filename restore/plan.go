@@ -74,6 +74,7 @@ type Plan struct {
 
 	proven    *provenFile         // nil while the database has its history
 	noRoom    *dbfile.NoRoomError // why the history was not dropped
+	isLean    bool                // the database has hardly any history to drop
 	inspected bool
 
 	standbyNotes []string // why the standby is not used

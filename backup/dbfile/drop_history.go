@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -124,6 +125,35 @@ type HistoryPolicy struct {
 
 // FitsQuota reports whether a file of that size leaves etcd room to work until it reuses the history's pages.
 func FitsQuota(size int64, quota conf.Quota) bool { return size <= quota.Bytes()/3*2 }
+
+// CopyGains reports whether [DropHistory] is worth its time for the db file at path: the copy would be a
+// twentieth smaller, or would fit the quota with twice the room.
+func CopyGains(ctx context.Context, path string, quota conf.Quota) (gains bool, _ error) {
+	err := Read(path, func(f *File) error {
+		copied, err := f.sizeWithoutHistory(ctx)
+		gain := f.size - copied
+		gains = gain > f.size/20 || copied < quota.Bytes() && gain > quota.Bytes()-f.size
+		return err
+	})
+	return gains, err
+}
+
+// sizeWithoutHistory estimates the pages that bbolt fills with the current records (node.go, splitIndex). It
+// leaves out the other pages, about one in a hundred.
+func (f *File) sizeWithoutHistory(ctx context.Context) (size int64, _ error) {
+	const minKeysPerPage, keySize = 2, 17
+	page, used, records := int64(f.tree.PageSize), int64(pageHeaderSize), 0
+	filled := func() int64 { return (used + page - 1) / page * page }
+	err := f.Current(ctx, math.MaxInt64, func(_ []byte, r revision.Record) error {
+		n := int64(elementSize + keySize + len(r.Value))
+		if records >= minKeysPerPage && float64(used+n) > fillPercent*float64(page) {
+			size, used, records = size+filled(), pageHeaderSize, 0
+		}
+		used, records = used+n, records+1
+		return nil
+	})
+	return size + filled(), err
+}
 
 // HistoryState says what a db file has of its history.
 type HistoryState int
