@@ -37,7 +37,8 @@ type ViewOptions struct {
 	StandbyCache string
 	Progress     point.Progress
 	// Note is called with notes about the result; nil ignores them.
-	Note func(string)
+	Note   func(string)
+	Limits query.Limits
 }
 
 func (o *ViewOptions) tell(notes []string) {
@@ -140,7 +141,7 @@ func (v *View) Get(ctx context.Context, l *point.Located, r query.Range) iter.Se
 		o.tell(l.Notes[told:])
 		p := query.Point{
 			File: v.file, Segments: rebuild.FromRepo(o.Repo, l.Segments, o.Identities),
-			Revision: l.Revision,
+			Revision: l.Revision, Limits: o.Limits,
 		}
 		for kv, err := range query.Get(ctx, p, r) {
 			if !yield(kv, l.Explain(ctx, err)) {

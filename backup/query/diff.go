@@ -130,7 +130,7 @@ func Live(ctx context.Context, kv clientv3.KV, r Range, at int64) iter.Seq2[revi
 				at = resp.Header.Revision
 			}
 			for _, x := range resp.Kvs {
-				if !yield(revision.KeyValue{
+				if (r.Only == nil || r.Only(x.Key)) && !yield(revision.KeyValue{
 					Key: x.Key, CreateRevision: x.CreateRevision,
 					ModRevision: x.ModRevision, Version: x.Version, Value: x.Value, Lease: x.Lease,
 				}, nil) {

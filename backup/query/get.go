@@ -20,6 +20,9 @@ import (
 // otherwise from Key up to, but not including, End.
 type Range struct {
 	Key, End []byte
+	// Only, if set, narrows the range, so that an index can skip the other keys. It must be safe for
+	// concurrent use.
+	Only func(key []byte) bool
 }
 
 // Prefix returns the range of the keys that begin with p; all keys if it is empty.
@@ -36,10 +39,11 @@ func Prefix(p string) Range {
 
 // Has reports whether the range holds key.
 func (r Range) Has(key []byte) bool {
-	if r.End == nil {
-		return bytes.Equal(key, r.Key)
+	has := bytes.Equal(key, r.Key)
+	if r.End != nil {
+		has = bytes.Compare(key, r.Key) >= 0 && (bytes.Equal(r.End, []byte{0}) || bytes.Compare(key, r.End) < 0)
 	}
-	return bytes.Compare(key, r.Key) >= 0 && (bytes.Equal(r.End, []byte{0}) || bytes.Compare(key, r.End) < 0)
+	return has && (r.Only == nil || r.Only(key))
 }
 
 // Point is a restore point, and where to read it from.
@@ -51,9 +55,19 @@ type Point struct {
 	Segments []rebuild.Segment
 	// Revision is the restore point's.
 	Revision revision.Revision
-	// Budget is how many bytes of keys, and of values from segments, one pass keeps; 0 means 48 MiB.
-	Budget int
+	Limits
 }
+
+// Limits bound the memory of one pass. What exceeds them costs a further pass.
+type Limits struct {
+	// Budget is how many bytes of keys, and of values from segments, it keeps; 0 means 48 MiB.
+	Budget int
+	// KeysOnly allows it to leave values out.
+	KeysOnly bool
+}
+
+// SoleBudget is the Budget of a program that reads a single restore point, and keeps little of it.
+const SoleBudget = 144 << 20
 
 // ErrCompacted is returned if the file's history does not reach back to the restore point.
 var ErrCompacted = errors.New("history was compacted above the restore point")
@@ -69,7 +83,8 @@ func Get(ctx context.Context, p Point, r Range) iter.Seq2[revision.KeyValue, err
 	return func(yield func(revision.KeyValue, error) bool) {
 		// Each pass keeps the lowest keys that fit, and the next begins after them.
 		for first, more := true, true; more; first = false {
-			s := pass{Range: r, budget: cmp.Or(max(0, p.Budget), defaultBudget), live: map[string]entry{}}
+			s := pass{Range: r, Limits: p.Limits, live: map[string]entry{}}
+			s.Budget = cmp.Or(max(0, p.Budget), defaultBudget)
 			if err := s.read(ctx, p, first); err != nil {
 				yield(revision.KeyValue{}, err)
 				return
@@ -96,10 +111,10 @@ type entry struct {
 // pass collects the lowest keys of a range that fit into the budget.
 type pass struct {
 	Range
-	budget int
-	live   map[string]entry
-	size   int
-	bound  []byte // keys from here on are left to the next pass; nil: none are
+	Limits
+	live  map[string]entry
+	size  int
+	bound []byte // keys from here on are left to the next pass; nil: none are
 }
 
 // read reads the file and then the log. The first pass also checks that the log continues the file, with
@@ -159,12 +174,16 @@ func (s *pass) update(key []byte, r revision.Record, clone bool) {
 	}
 	e := entry{value: r.Value, size: len(key) + entryOverhead}
 	if clone {
-		e.value = bytes.Clone(r.Value)
+		if s.KeysOnly {
+			e.value = revision.WithoutValue(r.Value)
+		} else {
+			e.value = bytes.Clone(r.Value)
+		}
 		e.size += len(e.value)
 	}
 	s.size += e.size
 	s.live[string(key)] = e
-	if s.size > s.budget && len(s.live) > 1 {
+	if s.size > s.Budget && len(s.live) > 1 {
 		s.halve()
 	}
 }
@@ -175,7 +194,7 @@ func (s *pass) halve() {
 	all := slices.Sorted(maps.Keys(s.live))
 	n := 1
 	for size := 0; n < len(all)-1; n++ {
-		if size += s.live[all[n-1]].size; size > s.budget/2 {
+		if size += s.live[all[n-1]].size; size > s.Budget/2 {
 			break
 		}
 	}

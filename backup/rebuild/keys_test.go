@@ -69,6 +69,7 @@ func TestGet(t *testing.T) {
 		query.Prefix("key-1"), query.Prefix(""),
 		{Key: []byte("key-11"), End: []byte("key-23")},
 		{Key: []byte("key-30"), End: []byte{0}},
+		{End: []byte{0}, Only: func(key []byte) bool { return key[len(key)-1]%2 == 0 }},
 	}
 	for range 20 {
 		compact := rng.Int64N(200)
@@ -77,7 +78,7 @@ func TestGet(t *testing.T) {
 		f := open(t, h.file(t, base, compact))
 		p := query.Point{
 			File: f, Segments: randomCover(t, rng, h, base, h.rev),
-			Revision: revision.Revision(target), Budget: 1 << (10 + rng.IntN(8)),
+			Revision: revision.Revision(target), Limits: query.Limits{Budget: 1 << (10 + rng.IntN(8))},
 		}
 		for _, r := range ranges {
 			if d := gocmp.Diff(h.state(target, r), all(t, query.Get(t.Context(), p, r))); d != "" {
@@ -243,7 +244,7 @@ func TestDiffLive(t *testing.T) {
 	defer f.Close()
 	p := query.Point{
 		File: f, Segments: segs, Revision: revision.Revision(at),
-		Budget: 64 << 10,
+		Limits: query.Limits{Budget: 64 << 10},
 	}
 	putKey(t, cli, "/registry/a", "2")
 	putKey(t, cli, "/registry/zzz", "1")
@@ -297,5 +298,34 @@ func TestMarks(t *testing.T) {
 	if _, err := rebuild.Marks(t.Context(), []rebuild.Segment{segment("bad", 11, 30, bad)}); !errors.Is(err,
 		changelog.ErrDamaged) {
 		t.Errorf("a damaged segment: %v", err)
+	}
+}
+
+// TestKeysOnlyInOnePass: values that exceed the budget cost no further pass, and all else is the same.
+func TestKeysOnlyInOnePass(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts etcd")
+	}
+	cli := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true}).Client(t)
+	rec := record(t, cli, 2, 100)
+	f := open(t, snapshot(t, cli))
+	defer f.Close()
+	lab.Fill(t, cli, lab.FillOptions{Keys: 100, ValueSize: 10_000})
+	at := putKey(t, cli, "/registry/a", "1")
+	p, opened := query.Point{File: f, Segments: rec.until(t, at), Revision: revision.Revision(at)}, 0
+	first := p.Segments[0].Open
+	p.Segments[0].Open = func(ctx context.Context) (*changelog.Segment, error) { opened++; return first(ctx) }
+	var got [2][]string
+	for i, limits := range []query.Limits{{}, {Budget: 64 << 10, KeysOnly: true}} {
+		p.Limits = limits
+		for kv, err := range query.Get(t.Context(), p, query.Prefix("")) {
+			if kv.Value = nil; err != nil {
+				t.Fatal(err)
+			}
+			got[i] = append(got[i], show(kv))
+		}
+	}
+	if d := gocmp.Diff(got[0], got[1]); d != "" || len(got[0]) != 101 || opened != 2 {
+		t.Errorf("%d keys in %d passes, want 101 in one each; %s", len(got[0]), opened, d)
 	}
 }

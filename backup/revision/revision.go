@@ -119,6 +119,17 @@ func ParseKeyValue(b []byte) (kv KeyValue, err error) {
 	return kv, nil
 }
 
+// WithoutValue returns a copy of a valid KeyValue's bytes that lacks the field Value.
+func WithoutValue(b []byte) (rest []byte) {
+	for field, _, n := protowire.ConsumeField(b); n > 0; field, _, n = protowire.ConsumeField(b) {
+		if field != fieldValue {
+			rest = append(rest, b[:n]...)
+		}
+		b = b[n:]
+	}
+	return rest
+}
+
 var errKeyValue = fmt.Errorf("%w: its value is not a KeyValue", ErrMalformed)
 
 // Key returns the key that the record changes, without decoding the rest of the value. It is empty for the

@@ -198,9 +198,10 @@ func (r *Reader) learnType(o *Object) *storedType {
 	return &t
 }
 
-// Range returns the smallest range of keys that holds all objects of a query.
+// Range returns the keys that can be those of a query's objects. Without types, that includes the Namespace.
 func (r *Reader) Range(q Query) query.Range {
-	span := query.Prefix(r.prefix)
+	span, inNamespace := query.Prefix(r.prefix), []byte("/"+q.Namespace+"/")
+	var ofTypes []query.Range
 	for i, t := range q.Types {
 		ref := t.Ref("", "")
 		if t.Namespaced {
@@ -217,6 +218,17 @@ func (r *Reader) Range(q Query) query.Range {
 		if i == 0 || bytes.Compare(one.End, span.End) > 0 {
 			span.End = one.End
 		}
+		ofTypes = append(ofTypes, one)
+	}
+	itself, name := r.Key(Ref{Resource: "namespaces", Name: q.Namespace}), []byte(q.Name)
+	span.Only = func(key []byte) bool {
+		switch {
+		case !bytes.HasSuffix(key, name):
+			return false
+		case len(ofTypes) > 0:
+			return slices.ContainsFunc(ofTypes, func(one query.Range) bool { return one.Has(key) })
+		}
+		return q.Namespace == "" || bytes.Contains(key, inNamespace) || string(key) == itself
 	}
 	return span
 }

@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/query"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/kubetest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
@@ -224,6 +225,37 @@ func TestSourceFails(t *testing.T) {
 		}
 		if _, err := kube.Open(t.Context(), source, kube.Options{Prefix: prefix}); !errors.Is(err, damaged) {
 			t.Errorf("prefix %q: got %v", prefix, err)
+		}
+	}
+}
+
+// TestRangeIsNarrow: a query gives the objects that match among all, and asks for no key of another namespace.
+func TestRangeIsNarrow(t *testing.T) {
+	s, names := kubetest.New(), []string{"kube-system", "shop", "shop-2", "pods"}
+	for _, ns := range names {
+		s.Apply(fmt.Sprintf("{apiVersion: v1, kind: Namespace, metadata: {name: %s}}", ns))
+		for _, kind := range []string{"Pod", "Secret", "Service"} {
+			for _, name := range names {
+				s.Apply(fmt.Sprintf("{apiVersion: v1, kind: %s, metadata: {name: %s, namespace: %s}}", kind, name, ns))
+			}
+		}
+	}
+	r := s.Reader(t.Context())
+	for _, types := range []string{"", "pods", "pods,services", "namespaces,services"} {
+		for _, ns := range append(names, "") {
+			for _, name := range append(names, "") {
+				q := kube.Query{Namespace: ns, Name: name}
+				if types != "" {
+					q.Types = forge.Must(r.ResolveList(types))
+				}
+				for kv := range s.Source(t.Context(), query.Prefix("")) {
+					o, _ := r.Object(kv)
+					isRead, isElsewhere := r.Range(q).Has(kv.Key), o.Namespace != "" && o.Namespace != "shop"
+					if q.Matches(o) && !isRead || isRead && ns == "shop" && isElsewhere {
+						t.Errorf("%q named %q in %q: %s is read: %v", types, name, ns, kv.Key, isRead)
+					}
+				}
+			}
 		}
 	}
 }

@@ -74,7 +74,11 @@ type Census struct {
 func TakeCensus(ctx context.Context, r *kube.Reader, namespace string, top int) (*Census, error) {
 	c := &Census{Prefix: r.Prefix(), Largest: []LargeKey{}, Problems: Problems{}, top: top}
 	types, namespaces, uses := groups{}, groups{}, keyUses{}
-	for kv, err := range r.Keys(ctx, query.Prefix("")) {
+	span := query.Prefix("")
+	if namespace != "" {
+		span = r.Range(kube.Query{Namespace: namespace})
+	}
+	for kv, err := range r.Keys(ctx, span) {
 		if err != nil {
 			return nil, err
 		}

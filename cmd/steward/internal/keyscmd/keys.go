@@ -249,6 +249,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Call) error {
 		return err
 	}
 	s.NotePoint("", l.Resolved())
+	r.View.Limits = query.Limits{Budget: query.SoleBudget, KeysOnly: o.keysOnly}
 	v, err := r.OpenView(ctx, l.Snapshot)
 	if err != nil {
 		return err
