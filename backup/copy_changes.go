@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
@@ -31,7 +32,8 @@ type CopiedChanges struct {
 }
 
 const (
-	copySegmentWorkers = 8
+	// copyAhead bounds the bytes of the segments that are under way. A large one counts as an eighth of it.
+	copyAhead = 32 << 20
 	// copyBuffer is the maximum size of a segment that is kept in memory between its hash and its upload.
 	// Larger ones are read twice.
 	copyBuffer = 12 << 20
@@ -66,14 +68,27 @@ func (c *copier) copyChanges(ctx context.Context, from *repo.Catalog, out *Copie
 	return c.copyLogMarks(ctx, from, out)
 }
 
-// copyBatch copies single segments, and counts them in out.
+// copyBatch copies single segments, and counts them in out. It decodes those that are not encrypted first.
 func (c *copier) copyBatch(ctx context.Context, segs []object.Segment, out *CopiedChanges) error {
 	problems := make([]string, len(segs))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(copySegmentWorkers)
+	g.SetLimit(verify.RequestsAhead)
+	ahead, check := semaphore.NewWeighted(copyAhead), verify.NewChecker(c.o.From)
 	for i, s := range segs {
-		g.Go(func() (err error) {
-			problems[i], err = copyProblem(gctx, c.copySegment(gctx, s))
+		g.Go(func() error {
+			weight := min(s.Size, copyAhead/8)
+			err := ahead.Acquire(gctx, weight)
+			if err != nil {
+				return err
+			}
+			defer ahead.Release(weight)
+			if !s.Encrypted {
+				err = check(gctx, s)
+			}
+			if err == nil {
+				err = c.copySegment(gctx, s)
+			}
+			problems[i], err = copyProblem(gctx, err)
 			return err
 		})
 	}
@@ -92,14 +107,9 @@ func (c *copier) copyBatch(ctx context.Context, segs []object.Segment, out *Copi
 	return nil
 }
 
-// copySegment copies one segment. Without a manifest, it checks the store's own hash, the content unless that
-// is encrypted, and that the copy is equal.
+// copySegment copies one segment. Without a manifest, it checks the store's own hash, and that the copy is
+// equal.
 func (c *copier) copySegment(ctx context.Context, s object.Segment) error {
-	if !s.Encrypted {
-		if _, err := verify.CheckSegment(ctx, c.o.From, s, nil); err != nil {
-			return err
-		}
-	}
 	var content bytes.Buffer
 	keep := io.Discard
 	if s.Size <= copyBuffer {

@@ -54,11 +54,7 @@ type Stored struct {
 // Show reads one backup's manifest and the result of its last verification, and asks the store about its
 // data. It does not read the data.
 func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description, error) {
-	c, err := timeline.ListedCatalog(ctx, r, 0)
-	if err != nil {
-		return nil, err
-	}
-	inv, err := timeline.InventoryOf(ctx, r, c)
+	inv, err := timeline.TakeInventory(ctx, r)
 	if err != nil {
 		return nil, err
 	}

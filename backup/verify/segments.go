@@ -27,9 +27,9 @@ import (
 const (
 	// segmentWorkers is how many segments are decoded at once; each takes some 20 MiB.
 	segmentWorkers = 4
-	// requestsAhead is how many segments of at most aheadMax bytes are requested before they are decoded.
+	// RequestsAhead is how many segments of at most aheadMax bytes are requested before they are decoded.
 	// Their bytes wait in the connections.
-	requestsAhead = 128
+	RequestsAhead = 128
 	aheadMax      = 64 << 10
 	// segmentProofsMax bounds the proofs that are kept of one segment.
 	segmentProofsMax = 256
@@ -110,7 +110,7 @@ func (o *Options) readBatch(ctx context.Context, segs []object.Segment, done *at
 ) {
 	reads := make([]segmentRead, len(segs))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(requestsAhead)
+	g.SetLimit(RequestsAhead)
 	decoders, large := make(slots, segmentWorkers), make(slots, segmentWorkers)
 	for i, s := range segs {
 		g.Go(func() (err error) {
@@ -218,6 +218,15 @@ func CheckSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age
 	proofs []changelog.Proof, err error,
 ) {
 	return decodeSegment(ctx, r, s, ids, make(slots, 1), nil)
+}
+
+// NewChecker returns CheckSegment without identities for many goroutines, of which a few decode at a time.
+func NewChecker(r *repo.Repo) func(context.Context, object.Segment) error {
+	decoders := make(slots, segmentWorkers)
+	return func(ctx context.Context, s object.Segment) error {
+		_, err := decodeSegment(ctx, r, s, nil, decoders, nil)
+		return err
+	}
 }
 
 // decodeSegment adds the records to digest, unless that is nil.

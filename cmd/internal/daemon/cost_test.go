@@ -7,11 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup"
 	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/health/checkup"
@@ -29,7 +31,7 @@ func TestStoreCost(t *testing.T) {
 		t.Skip("too slow under the race detector; run by `make test-extended`")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		const snapshot = 4000
+		const snapshot = 7000
 		ctx, m, policy := t.Context(), new(meter.Meter), repotest.NewHost(t, "m1").Policy()
 		last := object.Revision(snapshot + 2160)
 		time.Sleep(12 * time.Hour) // the log has a midnight
@@ -61,6 +63,18 @@ func TestStoreCost(t *testing.T) {
 				t.Errorf("gaps %v, %+v", b.Gaps, l.AnyMoment)
 			}
 		})
+		expect("show", meter.Cost{Requests: 20, Sequence: 16, Bytes: 2.5e6}, func() {
+			if d := forge.Must(backup.Show(ctx, open(), point.Newest)); d.Log.To != last || d.Log.Segments != 2160 {
+				t.Errorf("%+v", d.Log)
+			}
+		})
+		expect("fleet", meter.Cost{Requests: 20, Sequence: 18, Bytes: 3.5e6}, func() {
+			trusting := func() (*trust.Policy, error) { return policy, nil }
+			row := forge.Must(checkup.ReadFleet(ctx, checkup.FleetOptions{Store: m.Open(t), Trust: trusting}))[0]
+			if row.RecordedRevision != last || row.Objects < int(last) || row.State == checkup.FleetUnknown {
+				t.Errorf("%+v", row)
+			}
+		})
 		expect("restore", meter.Cost{Requests: 2250, Sequence: 36, Bytes: 4e6}, func() {
 			r := open()
 			l := forge.Must(point.Locate(ctx, r, point.Point{}, point.Options{}))
@@ -89,5 +103,29 @@ func TestStoreCost(t *testing.T) {
 				t.Errorf("%+v", v)
 			}
 		})
+	})
+}
+
+// TestCopyWidth wants the segments of a copy side by side, as those of a verification.
+func TestCopyWidth(t *testing.T) {
+	lab.SkipShort(t)
+	synctest.Test(t, func(t *testing.T) {
+		const segments = 500
+		from, to, policy := new(meter.Meter), new(meter.Meter), repotest.NewHost(t, "m1").Policy()
+		h := from.NewHistory(t, policy, object.Timeline{Cluster: 1, Cut: 1}, segments+1)
+		h.Segments(2, segments+1)
+		open := func(m *meter.Meter) *repo.Repo {
+			return forge.Must(repo.Open(t.Context(), m.Open(t), "main")).Trusting(policy)
+		}
+		h.Snapshot(1)
+		got := to.Measure(func() {
+			out, err := backup.Copy(t.Context(), backup.CopyOptions{From: open(from), To: open(to)})
+			if out == nil || out.Changes.Copied != segments {
+				t.Errorf("%+v, %v", out, err)
+			}
+		})
+		if t.Log(got); got.Sequence > 50 {
+			t.Error("want at most 50 requests in sequence")
+		}
 	})
 }

@@ -72,7 +72,7 @@ func isOfRepository(directory string) bool {
 // readCluster returns the row of a repository. If keys are pinned and none of them has signed a backup, the
 // row shows what the other keys claim, and says so.
 func (o *FleetOptions) readCluster(ctx context.Context, view *fleetListing, dir string) *FleetRow {
-	if err := view.load(ctx, path.Base(dir)); err != nil {
+	if err := view.load(ctx, path.Base(dir), ""); err != nil {
 		return unreadableRow(dir, err)
 	}
 	policy, err := o.Trust()
@@ -142,7 +142,7 @@ func (e *fleetExamination) readAll(ctx context.Context) error {
 		e.add(health.Warning, kindSignature, "%s", warning)
 	}
 	e.Pinned = e.repo.Trust().Decided()
-	c, err := e.repo.FoldedCatalog(ctx)
+	c, err := repo.RecentCatalog(ctx, e.repo, object.RevisionMax)
 	if err != nil {
 		return err
 	}

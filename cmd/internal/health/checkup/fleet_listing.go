@@ -22,15 +22,20 @@ const (
 	maxListingObjects = 500_000
 	maxListingReads   = 500
 	maxListingBytes   = 64 << 20
+	// maxListedSegments is where a change log becomes long, and its summary saves requests.
+	maxListedSegments = 500
 )
 
 // fleetListing is a read-only view of one repository. It answers List and Head from a single listing, and
-// reads each document once, so the usual readers of a repository cost few requests.
+// reads each document once, so the usual readers of a repository cost few requests. Only a long change log is
+// listed in the store itself.
 type fleetListing struct {
 	st      store.Store
 	parent  string       // directory of the repository, with a slash; keys are relative to it
 	objects []store.Info // sorted by key
 	loaded  bool
+	// unlisted are the directories of long change logs.
+	unlisted []string
 
 	mu        sync.Mutex
 	documents map[string]fetchedDocument
@@ -45,20 +50,44 @@ type fetchedDocument struct {
 
 var errReadOnly = &store.Error{Op: "write", Kind: store.Unsupported, Err: errors.New("the view is read-only")}
 
-// load lists the repository of a cluster.
-func (l *fleetListing) load(ctx context.Context, cluster string) error {
-	for info, err := range l.st.List(ctx, l.parent+cluster+"/", "") {
+// load lists the repository of a cluster, from a key on.
+func (l *fleetListing) load(ctx context.Context, cluster, after string) error {
+	segments := 0
+	for info, err := range l.listStore(ctx, cluster+"/", after) {
 		if err != nil {
 			return err
 		}
-		if len(l.objects) == maxListingObjects {
-			return fmt.Errorf("over %d objects", maxListingObjects)
-		}
-		info.Key = strings.TrimPrefix(info.Key, l.parent)
 		l.objects = append(l.objects, info)
+		key := strings.TrimPrefix(info.Key, cluster+"/")
+		if !object.IsSegmentKey(key) {
+			continue
+		}
+		if segments++; segments > maxListedSegments {
+			timeline, _, _ := strings.Cut(key, "/")
+			dir := cluster + "/" + timeline + "/changes"
+			l.unlisted = append(l.unlisted, dir+"/")
+			return l.load(ctx, cluster, dir+"0") // the byte after the slash
+		}
 	}
 	l.loaded = true
 	return nil
+}
+
+func (l *fleetListing) listStore(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
+	return func(yield func(store.Info, error) bool) {
+		n, from := len(l.objects), ""
+		if after != "" {
+			from = l.parent + after
+		}
+		for info, err := range l.st.List(ctx, l.parent+prefix, from) {
+			if n++; err == nil && n > maxListingObjects {
+				err = fmt.Errorf("over %d objects", maxListingObjects)
+			}
+			if info.Key = strings.TrimPrefix(info.Key, l.parent); !yield(info, err) || err != nil {
+				return
+			}
+		}
+	}
 }
 
 func (l *fleetListing) search(key string) (int, bool) {
@@ -67,7 +96,11 @@ func (l *fleetListing) search(key string) (int, bool) {
 }
 
 // List implements store.Store.
-func (l *fleetListing) List(_ context.Context, prefix, after string) iter.Seq2[store.Info, error] {
+func (l *fleetListing) List(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
+	overlaps := func(dir string) bool { return strings.HasPrefix(dir, prefix) || strings.HasPrefix(prefix, dir) }
+	if slices.ContainsFunc(l.unlisted, overlaps) {
+		return l.listStore(ctx, prefix, after)
+	}
 	return func(yield func(store.Info, error) bool) {
 		from, _ := l.search(prefix)
 		for _, info := range l.objects[from:] {
