@@ -53,6 +53,8 @@ type CreateOptions struct {
 	// Scheduled says that other masters can take this backup. It is then an error if only such data can be
 	// stored from here.
 	Scheduled bool
+	// Extra marks a snapshot that only shortens restores, and so fills no slot of the retention.
+	Extra bool
 	// Now is time.Now, except in tests.
 	Now func() time.Time
 }
@@ -122,6 +124,9 @@ func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past
 		o.Chosen(member)
 	}
 	id := object.NewSnapshotID(o.Now())
+	if o.Extra {
+		id = id.AsExtra()
+	}
 	spool := o.spoolOptions()
 	spool.Keep = past.checkedRevisions()
 	var early *earlyUpload

@@ -58,11 +58,13 @@ func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 	}
 	l.notes = nil
 	l.learnRecent(seg)
-	due := z.index.End(s.seg, s.sum) // the queue can change s
+	due, sealed := z.index.End(s.seg, s.sum), s.seg.Size // the queue can change s
 	l.queue.add(s)
 	l.queueIndex(due)
-	events := t.events
-	l.update(func(st *Status) { st.Events += events })
+	events, plain := t.events, t.length
+	l.update(func(st *Status) {
+		st.Events, st.Plain, st.Sealed = st.Events+events, st.Plain+plain, st.Sealed+sealed
+	})
 	return nil
 }
 

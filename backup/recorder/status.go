@@ -40,6 +40,8 @@ type Status struct {
 	ThroughTime time.Time
 	// Events, Segments and Bytes count what was stored, Bytes compressed.
 	Events, Segments, Bytes int64
+	// Plain and Sealed are the bytes of the closed segments, before and after their compression.
+	Plain, Sealed int64
 	// Waiting is the number of segments that are not in the store yet, WaitingBytes their size.
 	Waiting, WaitingBytes int64
 	UploadFailures        int64

@@ -2,6 +2,7 @@ package object
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"regexp"
@@ -87,6 +88,21 @@ type SnapshotID string
 func NewSnapshotID(t time.Time) SnapshotID {
 	return SnapshotID(ulid.MustNew(ulid.Timestamp(t), rand.Reader).String())
 }
+
+// extraFrom is where the mark of an extra snapshot begins in its ID. Five random bytes precede it.
+const extraFrom = 11
+
+// AsExtra marks an ID as that of an extra snapshot, which only shortens restores. The ID is signed, and is
+// copied with the backup, while any writer could forge or lose a separate note.
+func (id SnapshotID) AsExtra() SnapshotID {
+	u, _ := ulid.ParseStrict(string(id)) // an invalid ID differs from the result
+	sum := sha256.Sum256(append([]byte("etcd-steward extra\n"), u[:extraFrom]...))
+	copy(u[extraFrom:], sum[:])
+	return SnapshotID(u.String())
+}
+
+// IsExtra reports whether the ID has the mark of AsExtra.
+func (id SnapshotID) IsExtra() bool { return id == id.AsExtra() }
 
 // ParseSnapshotID accepts only the 26 upper-case characters of a ULID.
 func ParseSnapshotID(s string) (SnapshotID, error) {

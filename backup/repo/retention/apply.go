@@ -140,8 +140,12 @@ func (p Policy) decideHistory(ds []*Decision, now, end time.Time, loc *time.Loca
 		}
 		return
 	}
+	regular := slices.DeleteFunc(slices.Clone(good), func(d *Decision) bool { return d.Item.ID.IsExtra() })
 	for _, r := range p.rules() {
-		r.keepNewest(good, loc)
+		r.keepNewest(regular, loc)
+		if r.isLong && len(regular) < len(good) {
+			r.keepSubstitutes(good, regular, loc)
+		}
 	}
 	for _, d := range good {
 		if p.Within > 0 && !d.Item.Time.Before(end.Add(-p.Within)) {
@@ -187,6 +191,27 @@ func (r rule) keepNewest(good []*Decision, loc *time.Location) {
 		last = b
 		taken++
 		d.keepFor(why)
+	}
+}
+
+// keepSubstitutes keeps an extra snapshot for each of the last n periods that has no other backup. Release
+// 0.7.0 takes it for a regular one, and may have removed the others of its period.
+func (r rule) keepSubstitutes(good, regular []*Decision, loc *time.Location) {
+	taken := map[string]bool{}
+	for _, d := range regular {
+		if d.Item.Counts {
+			taken[r.bucket(d.Item.Time.In(loc), 0)] = true
+		}
+	}
+	trial := make([]*Decision, len(good))
+	for i, d := range good {
+		trial[i] = &Decision{Item: d.Item}
+	}
+	r.keepNewest(trial, loc)
+	for i, d := range trial {
+		if d.Keep && d.Item.ID.IsExtra() && !taken[r.bucket(d.Item.Time.In(loc), 0)] {
+			good[i].keepFor(d.Why[0])
+		}
 	}
 }
 
@@ -263,6 +288,8 @@ func keepOthers(ds, good []*Decision) {
 	for _, d := range ds {
 		switch {
 		case d.Keep:
+		case d.Item.Good && d.Item.ID.IsExtra():
+			d.Why = append(d.Why, "an extra snapshot, which no rule keeps")
 		case d.Item.Good:
 			d.Why = append(d.Why, "no rule keeps it")
 		case len(good) == 0 || d.Item.Time.After(oldest):

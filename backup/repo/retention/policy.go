@@ -108,6 +108,7 @@ type Decision struct {
 type rule struct {
 	name   string
 	n      int
+	isLong bool // its periods are days, or longer
 	bucket func(t time.Time, i int) string
 }
 
@@ -116,14 +117,14 @@ func (p Policy) rules() []rule {
 		return func(t time.Time, _ int) string { return t.Format(layout) }
 	}
 	return []rule{
-		{"last", p.Last, func(_ time.Time, i int) string { return fmt.Sprint(i) }},
+		{"last", p.Last, false, func(_ time.Time, i int) string { return fmt.Sprint(i) }},
 		// The offset distinguishes the two hours with the same name at the end of summer time.
-		{"hourly", p.Hourly, format("2006-01-02 15 -0700")},
-		{"daily", p.Daily, format("2006-01-02")},
-		{"weekly", p.Weekly, func(t time.Time, _ int) string {
+		{"hourly", p.Hourly, false, format("2006-01-02 15 -0700")},
+		{"daily", p.Daily, true, format("2006-01-02")},
+		{"weekly", p.Weekly, true, func(t time.Time, _ int) string {
 			y, w := t.ISOWeek()
 			return fmt.Sprintf("%d week %d", y, w)
 		}},
-		{"monthly", p.Monthly, format("2006-01")},
+		{"monthly", p.Monthly, true, format("2006-01")},
 	}
 }

@@ -173,6 +173,8 @@ type Snapshot struct {
 	StallTimeout Duration `yaml:"stall_timeout"`
 	// Retries until the next tick, 0 to 1,000.
 	Retries int `yaml:"retries"`
+	// Take an extra snapshot when the change log has outgrown the database.
+	Extra bool `yaml:"extra"`
 	// When to build a snapshot from the change log; needs the identity.
 	Compact string `yaml:"compact"`
 }
@@ -310,6 +312,7 @@ var defaults = map[string]string{
 	"clusters[].snapshot.member":        "any",
 	"clusters[].snapshot.stall_timeout": "1m",
 	"clusters[].snapshot.retries":       "30",
+	"clusters[].snapshot.extra":         "true",
 	"clusters[].snapshot.compact":       input.ScheduleNever,
 	"clusters[].changes.enabled":        "true",
 	"clusters[].changes.flush":          "10s",

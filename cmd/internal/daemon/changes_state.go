@@ -37,6 +37,7 @@ type changesState struct {
 	mark     *coord.Recorded // as it was last read
 	markRead time.Time
 	broken   string // why the end of the log cannot be restored
+	growth   logGrowth
 }
 
 func newChangesState() *changesState {
@@ -72,6 +73,8 @@ func addCounters(past, s recorder.Status) recorder.Status {
 	s.Events += past.Events
 	s.Segments += past.Segments
 	s.Bytes += past.Bytes
+	s.Plain += past.Plain
+	s.Sealed += past.Sealed
 	s.UploadFailures += past.UploadFailures
 	s.Reconnects += past.Reconnects
 	s.Turns += past.Turns

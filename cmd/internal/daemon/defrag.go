@@ -64,7 +64,7 @@ func (r *defragRun) run(ctx context.Context) error {
 	if d, err := r.planNext(ctx); err != nil || len(d.Steps) == 0 {
 		return err
 	}
-	if _, err := takeBackup(ctx, r.c, r.log); err != nil {
+	if _, err := takeBackup(ctx, r.c, r.log, false); err != nil {
 		return fmt.Errorf("take a backup first: %w", err)
 	}
 	for {

@@ -9,7 +9,8 @@
 // waits for a tick, takes its lease, and retries.
 //
 // A snapshot is also taken when the change log needs one before the next tick: after a gap, damage or a lost
-// backup, for example (snapshot_on_demand.go). No pause postpones that.
+// backup, for example (snapshot_on_demand.go). No pause postpones that. An extra one is taken when the log
+// has outgrown the database (snapshot_extra.go).
 //
 // # What it leaves to others
 //

@@ -101,10 +101,11 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	}
 	defer v.Close()
 	catalog := v.Catalog
+	genuine := repo.WithoutForgedSegments(c.repo.Repo, catalog)
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
 		c.readMark(ctx, v.Repo, coord.Recorded{})
-		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
+		c.changes.setCatalog(genuine)
 	}
 	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/"), Memory: &known}
 	f, err := k.Read(ctx, v.Repo, catalog, nil)
@@ -139,6 +140,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	}
 	if c.changes != nil && h.newest != nil {
 		c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
+		c.changes.measureLog(h.newest, genuine)
 		c.demandRepair(h)
 	}
 	return catalog, nil

@@ -38,6 +38,8 @@ type job struct {
 	// demands request work outside the schedule; met reports whether they are met. Both can be nil.
 	demands *demands
 	met     func(ctx context.Context, tick time.Time) (bool, error)
+	// extra can ask for work between the ticks; nil means never.
+	extra *extraWork
 	// run returns errNotAllowed if the credentials do not allow the work.
 	run func(ctx context.Context) error
 }
@@ -100,6 +102,7 @@ func (r *runner) loop(ctx context.Context) {
 		again    time.Time // when the next demand can run
 		failures int
 	}
+	var extraAgain time.Time
 	at := r.spanAt(r.now())
 	for ctx.Err() == nil {
 		r.pulse.beat(r.id)
@@ -127,7 +130,10 @@ func (r *runner) loop(ctx context.Context) {
 			r.state.settled()
 		}
 		r.state.setNext(at.next)
-		r.awaitDemand(ctx, r.pauseAt(at, now, beatEvery))
+		if left := extraAgain.Sub(now); left <= 0 || left > extraEvery { // the clock can be set back
+			extraAgain = now.Add(r.tryExtra(ctx, now))
+		}
+		r.awaitDemand(ctx, r.pauseAt(at, r.now(), beatEvery))
 	}
 }
 

@@ -54,7 +54,7 @@ func (c *cluster) jobs() []job {
 				return c.repo.streamedSince(ctx, tick)
 			},
 			run: c.snapshot, demands: c.state.demands, met: c.demandsMet, first: first, urgent: c.unprotected,
-			impaired: c.lacksQuorum, progress: &c.progress,
+			impaired: c.lacksQuorum, progress: &c.progress, extra: c.extraSnapshots(),
 		},
 		{
 			name: "compact", schedule: at.Compact, retries: otherRetries, limit: verifyLimit,
@@ -78,13 +78,16 @@ func (c *cluster) jobs() []job {
 		},
 		defragJob(c),
 	}, copyJobs(c)...) {
-		work := j.run
-		j.run = func(ctx context.Context) error { return work(disk.WithWriteLimit(ctx, c.disk)) }
-		if j.jitter = jitter; !j.schedule.IsNever() {
+		if j.run, j.jitter = c.limited(j.run), jitter; !j.schedule.IsNever() {
 			due = append(due, j)
 		}
 	}
 	return due
+}
+
+// limited applies limits.disk to work.
+func (c *cluster) limited(work func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error { return work(disk.WithWriteLimit(ctx, c.disk)) }
 }
 
 // unprotected reports whether there is no backup at all.
@@ -101,17 +104,18 @@ func (c *cluster) unprotected(ctx context.Context) bool {
 func (c *cluster) canDecrypt() bool { return len(c.identities) > 0 || c.unencrypted }
 
 func (c *cluster) snapshot(ctx context.Context) error {
-	id, err := takeBackup(ctx, c, c.log.With("job", "snapshot"))
+	id, err := takeBackup(ctx, c, c.log.With("job", "snapshot"), false)
 	c.state.job("snapshot").noteBackup(id)
 	return err
 }
 
-func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.SnapshotID, error) {
+func takeBackup(ctx context.Context, c *cluster, log *slog.Logger, isExtra bool) (object.SnapshotID, error) {
 	c.awaitLossNoted(ctx)
 	log.Info("taking a backup")
 	logStage, job := stages(log), c.state.job("snapshot")
 	m, err := backup.Create(ctx, backup.CreateOptions{
 		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host, Scheduled: true,
+		Extra: isExtra,
 		Progress: func(stage string, done, total int64) {
 			c.progress.Add(1)
 			job.moved.Store(new(time.Now()))

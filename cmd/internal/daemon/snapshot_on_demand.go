@@ -330,8 +330,10 @@ func (r repository) hasBackup(ctx context.Context) (bool, error) {
 
 // streamedSince reports whether a complete backup was streamed from etcd at t or later. A compacted one is
 // dated by its content and does not show that etcd can be backed up, so it does not count for the schedule.
+// Neither does an extra one, which the retention would not keep.
 func (r repository) streamedSince(ctx context.Context, t time.Time) (bool, error) {
-	return r.anySince(ctx, t, r.streamed(ctx))
+	streamed := r.streamed(ctx)
+	return r.anySince(ctx, t, func(e repo.Entry) bool { return !e.ID.IsExtra() && streamed(e) })
 }
 
 func (r repository) anySince(ctx context.Context, t time.Time, counts func(repo.Entry) bool) (bool, error) {

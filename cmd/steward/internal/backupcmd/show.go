@@ -72,6 +72,9 @@ func describe(d *backup.Description, now time.Time) []string {
 	} else if m.MadeFrom == nil {
 		when, at = "Taken", at+", in "+term.Seconds(src.Seconds)
 	}
+	if m.ID.IsExtra() {
+		at += "; extra, since the change log had outgrown the database"
+	}
 	auth := "off"
 	if db.AuthEnabled {
 		auth = fmt.Sprintf("on (auth revision %d)", db.AuthRevision)
