@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"sync"
 
 	"filippo.io/age"
 
@@ -55,6 +56,8 @@ type View struct {
 	options ViewOptions
 	file    *dbfile.File
 	id      object.SnapshotID
+	// checked has each *point.Located whose log was found to continue the file.
+	checked sync.Map
 }
 
 // OpenView fetches a snapshot and checks every byte. The caller must close the view.
@@ -143,11 +146,17 @@ func (v *View) Get(ctx context.Context, l *point.Located, r query.Range) iter.Se
 			File: v.file, Segments: rebuild.FromRepo(o.Repo, l.Segments, o.Identities),
 			Revision: l.Revision, Limits: o.Limits,
 		}
+		_, p.IsChecked = v.checked.Load(l)
 		for kv, err := range query.Get(ctx, p, r) {
-			if !yield(kv, l.Explain(ctx, err)) {
+			if err != nil {
+				yield(kv, l.Explain(ctx, err))
 				return
 			}
+			if !yield(kv, nil) {
+				break
+			}
 		}
+		v.checked.Store(l, nil)
 	}
 }
 

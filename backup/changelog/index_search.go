@@ -30,6 +30,8 @@ type IndexQuestion struct {
 	// At, if set, asks only for the values at this revision, and for all other events without their values.
 	// Otherwise the reader needs each change of its keys with its time, and no other event.
 	At object.Revision
+	// OnlyWanted, with At, does without the other events.
+	OnlyWanted bool
 }
 
 // indexListings are the indexes that one command knows.
@@ -137,10 +139,10 @@ func (s *IndexSearch) choose(x *index, name object.Segment, segs []object.Segmen
 		// Of overlapping segments, a reader can need the time marks in the middle.
 		switch {
 		case o == nil || s.kept > keptIndexesMax || s.overlapped(seg):
+		case (s.At == 0 || s.OnlyWanted) && !slices.ContainsFunc(o.events, isWanted):
+			all[i] = &Outline{marks: o.marks}
 		case s.At > 0 && !o.hasLastValue(wanted, s.At):
 			all[i] = o
-		case s.At == 0 && !slices.ContainsFunc(o.events, isWanted):
-			all[i] = &Outline{marks: o.marks}
 		}
 	}
 }

@@ -55,6 +55,8 @@ type Point struct {
 	Segments []rebuild.Segment
 	// Revision is the restore point's.
 	Revision revision.Revision
+	// IsChecked says that an earlier Get has found the log to continue the file.
+	IsChecked bool
 	Limits
 }
 
@@ -82,7 +84,7 @@ const entryOverhead = 128
 func Get(ctx context.Context, p Point, r Range) iter.Seq2[revision.KeyValue, error] {
 	return func(yield func(revision.KeyValue, error) bool) {
 		// Each pass keeps the lowest keys that fit, and the next begins after them.
-		for first, more := true, true; more; first = false {
+		for first, more := !p.IsChecked, true; more; first = false {
 			s := pass{Range: r, Limits: p.Limits, live: map[string]entry{}}
 			s.Budget = cmp.Or(max(0, p.Budget), defaultBudget)
 			if err := s.read(ctx, p, first); err != nil {
@@ -139,7 +141,7 @@ func (s *pass) read(ctx context.Context, p Point, first bool) error {
 	}
 	var events timeline.Succession
 	log := rebuild.StreamOptions{Segments: p.Segments, After: rev, Last: p.Revision}
-	log.Question = changelog.IndexQuestion{Wants: s.Has, At: p.Revision}
+	log.Question = changelog.IndexQuestion{Wants: s.Has, At: p.Revision, OnlyWanted: !first}
 	err = rebuild.Stream(ctx, log, func(r *changelog.Record) error {
 		if r.Kind != changelog.KindEvent {
 			return nil
