@@ -68,9 +68,6 @@ type Limits struct {
 	KeysOnly bool
 }
 
-// SoleBudget is the Budget of a program that reads a single restore point, and keeps little of it.
-const SoleBudget = 144 << 20
-
 // ErrCompacted is returned if the file's history does not reach back to the restore point.
 var ErrCompacted = errors.New("history was compacted above the restore point")
 
@@ -167,21 +164,23 @@ func (s *pass) update(key []byte, r revision.Record, clone bool) {
 	if !s.Has(key) || len(key) == 0 || s.bound != nil && bytes.Compare(key, s.bound) >= 0 {
 		return
 	}
-	if old, ok := s.live[string(key)]; ok {
-		s.size -= old.size
+	old := s.live[string(key)]
+	if s.size -= old.size; r.Tombstone {
 		delete(s.live, string(key))
-	}
-	if r.Tombstone {
 		return
 	}
 	e := entry{value: r.Value, size: len(key) + entryOverhead}
 	if clone {
-		if s.KeysOnly {
-			e.value = revision.WithoutValue(r.Value)
-		} else {
-			e.value = bytes.Clone(r.Value)
+		var room []byte
+		if old.size > e.size && (s.KeysOnly || len(r.Value) <= cap(old.value)) { // that is a copy too
+			room = old.value[:0]
 		}
-		e.size += len(e.value)
+		if s.KeysOnly {
+			e.value = revision.AppendWithoutValue(room, r.Value)
+		} else {
+			e.value = append(room, r.Value...)
+		}
+		e.size += cap(e.value)
 	}
 	s.size += e.size
 	s.live[string(key)] = e

@@ -119,8 +119,8 @@ func ParseKeyValue(b []byte) (kv KeyValue, err error) {
 	return kv, nil
 }
 
-// WithoutValue returns a copy of a valid KeyValue's bytes that lacks the field Value.
-func WithoutValue(b []byte) (rest []byte) {
+// AppendWithoutValue appends a valid KeyValue's bytes to rest, except for the field Value.
+func AppendWithoutValue(rest, b []byte) []byte {
 	for field, _, n := protowire.ConsumeField(b); n > 0; field, _, n = protowire.ConsumeField(b) {
 		if field != fieldValue {
 			rest = append(rest, b[:n]...)

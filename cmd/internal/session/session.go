@@ -330,6 +330,14 @@ const StreamMemory = 110 << 20
 // BoundMemory limits the heap, which could otherwise double before garbage is collected.
 func BoundMemory() { platform.SetHeapLimit(StreamMemory) }
 
+// BoundToOnePoint is BoundMemory for a command that reads a single restore point, and keeps little of it. It
+// returns the bytes that one pass over the change log can then hold.
+func BoundToOnePoint() (budget int) {
+	budget = 128 << 20
+	platform.SetHeapLimit(StreamMemory + int64(budget))
+	return budget
+}
+
 // DeepBoot returns the scratch etcd of `verify --deep`, which backup cannot import. It runs in this process,
 // so the limit is lifted.
 func DeepBoot() verify.Boot {

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/query"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/timeline"
@@ -330,6 +329,6 @@ func (o *Objects) OpenAt(ctx context.Context, s *session.Session, at point.Point
 		return nil, err
 	}
 	s.NotePoint("", l.Resolved())
-	r.View.Limits.Budget = query.SoleBudget
+	r.View.Limits.Budget = session.BoundToOnePoint()
 	return r.OpenObjects(ctx, l)
 }

@@ -249,7 +249,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Call) error {
 		return err
 	}
 	s.NotePoint("", l.Resolved())
-	r.View.Limits = query.Limits{Budget: query.SoleBudget, KeysOnly: o.keysOnly}
+	r.View.Limits = query.Limits{Budget: session.BoundToOnePoint(), KeysOnly: o.keysOnly}
 	v, err := r.OpenView(ctx, l.Snapshot)
 	if err != nil {
 		return err
