@@ -45,15 +45,15 @@ func (b *bench) clusters() {
 	}
 	c.WaitHealthy(b)
 	l.backUp()
-	var ours, script, planning, whole []float64
+	var ours, script, planning, total []float64
 	for range b.rounds {
 		plan, run := l.steward()
-		ours, planning, whole = append(ours, run), append(planning, plan), append(whole, plan+run)
+		ours, planning, total = append(ours, run), append(planning, plan), append(total, plan+run)
 		script = append(script, l.script())
 	}
-	b.waited(fmt.Sprintf("restoring three masters of %d MB, until etcd runs on all with equal hashes", fill), whole)
+	b.waited(fmt.Sprintf("restoring three masters of %d MB, until etcd runs on all with equal hashes", fill), total)
 	b.ratio("the same against download, `age -d`, `zstd -d` and `etcdutl` on all at once", 0.8,
-		"steward", whole, "script", script)
+		"steward", total, "script", script)
 	b.limit("the trial restore before the question, which the script lacks", 30, "s", planning)
 	b.ratio("the rest against that script", 1, "steward", ours, "script", script)
 }

@@ -94,6 +94,7 @@ type part struct {
 
 func (b *bench) parts(clusters, segments int) []part {
 	return []part{
+		{"outage", b.outages},
 		{"snapshot", b.snapshots},
 		{"snapshot-dense", b.denseSnapshots},
 		{"snapshot-azure", b.azureSnapshots},
@@ -103,6 +104,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"real-size-large", b.largeCluster},
 		{"questions", b.questions},
 		{"questions-scale", b.questionsScale},
+		{"questions-large", b.questionsLarge},
 		{"restore-file", b.fileRestores},
 		{"salvage", b.salvages},
 		{"keys-apply", b.keysApply},

@@ -67,10 +67,10 @@ func (b *bench) replaces() {
 	fill := min(b.mb, replaceMB)
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into three members\n", fill)
 	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
-	m.startDaemons()
+	b.startDaemons(n.Machines[0], m.lost.Machine)
 	var ours, script []float64
 	runs := []func(){
-		func() { m.lose(); ours = append(ours, m.recovers("steward")) },
+		func() { m.lose(); ours = append(ours, b.recovers(m.lost.Machine, "steward recover", whole)) },
 		func() { m.lose(); script = append(script, m.script()) },
 	}
 	earlier := make([][]float64, len(b.releases))
@@ -81,7 +81,10 @@ func (b *bench) replaces() {
 		}
 		path := "/opt/" + filepath.Base(dir) + "/steward"
 		m.lost.WriteFile(b, path, string(program), 0o755, "")
-		runs = append(runs, func() { m.lose(); earlier[i] = append(earlier[i], m.recovers(path)) })
+		runs = append(runs, func() {
+			m.lose()
+			earlier[i] = append(earlier[i], b.recovers(m.lost.Machine, path+" recover", whole))
+		})
 	}
 	b.inTurn(runs...)
 	b.waited(fmt.Sprintf("`steward recover` on a wiped member of %d MB, until the cluster is whole", fill), ours)
@@ -115,37 +118,38 @@ func (b *bench) equip(n *machines.Net, on ...*machines.Machine) *rig {
 }
 
 // startDaemons returns once the store has a backup, and a change log that is current.
-func (m *master) startDaemons() {
-	first := m.c.Members[0]
+func (b *bench) startDaemons(on ...*machines.Machine) {
 	var setup struct {
 		JoinCode string `json:"join_code"`
 	}
-	err := json.Unmarshal([]byte(first.Must(m.b, "steward", "setup", "--yes", "-o", "json")), &setup)
+	err := json.Unmarshal([]byte(on[0].Must(b, "steward", "setup", "--yes", "-o", "json")), &setup)
 	if err != nil {
-		m.b.Fatalf("read the answer of setup: %v", err)
+		b.Fatalf("read the answer of setup: %v", err)
 	}
-	m.lost.WriteFile(m.b, "/root/code", setup.JoinCode, 0o600, "")
-	m.lost.Must(m.b, "steward", "setup", "--join", "--code-file", "/root/code", "--yes")
-	lab.Eventually(m.b, 10*time.Minute, "the daemon has a backup and records", func() error {
-		return first.Run(m.b.Context(), "sh", "-c",
+	for _, m := range on[1:] {
+		m.WriteFile(b, "/root/code", setup.JoinCode, 0o600, "")
+		m.Must(b, "steward", "setup", "--join", "--code-file", "/root/code", "--yes")
+	}
+	lab.Eventually(b, 10*time.Minute, "the daemon has a backup and records", func() error {
+		return on[0].Run(b.Context(), "sh", "-c",
 			`steward health -o json | grep -c -e '"recorded_through"' -e '"newest_id"' | grep -x 2`).Err()
 	})
 }
 
-// recovers returns how long `steward recover` takes on the lost member's machine, in seconds.
-func (m *master) recovers(program string) float64 {
+// whole ends every finished recovery.
+const whole = "The cluster is whole"
+
+// recovers returns the seconds that a `steward recover` takes, which must print some words.
+func (b *bench) recovers(m *machines.Machine, command, want string) float64 {
 	start := time.Now()
-	op := m.lost.Exec(m.b, "bash", "-o", "pipefail", "-c",
-		program+` recover --yes 2>&1 | while read -r line; do echo "$SECONDS s: $line"; done`)
+	op := m.Exec(b, "bash", "-o", "pipefail", "-c",
+		command+` --yes 2>&1 | while read -r line; do echo "$SECONDS s: $line"; done`)
 	<-op.Done()
-	took := time.Since(start).Seconds()
-	if op.Err() != nil {
-		m.b.Fatalf("recover: %v\n%s", op.Err(), op.Tail(4<<10))
+	took, screen := time.Since(start).Seconds(), op.Tail(32<<10)
+	if op.Err() != nil || !strings.Contains(screen, want) {
+		b.Fatalf("recover has not finished: %v\n%s", op.Err(), screen)
 	}
-	if !strings.Contains(op.Tail(4<<10), "The cluster is whole") {
-		m.b.Fatalf("recover has not finished:\n%s", op.Tail(4<<10))
-	}
-	fmt.Fprintf(os.Stderr, "bench: %s\n%s\n", program, op.Tail(4<<10)) // to see which step took the time
+	fmt.Fprintf(os.Stderr, "bench: %s\n%s\n", command, screen) // to see which step took the time
 	return took
 }
 

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/synthetic"
+	"etcd-steward/internal/fail"
 )
 
 // A question is a command with the target for its requests.
@@ -75,14 +76,22 @@ func questionsTo(s *synthetic.Server) []question {
 	}
 }
 
-// questions asks about 75 hours of 100 nodes. Each answer must be that of the previous release.
+// questions asks about 75 hours of 100 nodes.
 func (b *bench) questions() {
 	a := b.newAsker(b.serveHistory(100, 75*time.Hour, 3*time.Hour))
-	for _, q := range questionsTo(a.Server) {
+	b.compareAnswers(a, 0, questionsTo(a.Server))
+}
+
+// compareAnswers wants each answer to be that of the previous release.
+func (b *bench) compareAnswers(a asker, anonLimit float64, all []question) {
+	for _, q := range all {
 		var ours, theirs answerCosts
 		b.inTurn(func() { b.ask(a, "bin", q.args, &ours) }, func() { b.ask(a, previousPrograms, q.args, &theirs) })
 		if ours.answer != theirs.answer {
 			b.Fatalf("%s has printed:\n%s\nthe previous release:\n%s", q.args, ours.answer, theirs.answer)
+		}
+		if anonLimit > 0 { // the limits of requests are those of 100 nodes
+			q.requests = 0
 		}
 		for _, c := range []struct {
 			column, format string
@@ -90,10 +99,10 @@ func (b *bench) questions() {
 			ours, theirs   []float64
 		}{
 			{"Time", "%.1f s", 0, ours.seconds, theirs.seconds},
+			{"CPU", "%.1f s", 1.1 * median(theirs.cpu), ours.cpu, theirs.cpu},
 			{"Requests", "%.0f", q.requests, ours.requests, theirs.requests},
 			{"Downloaded", "%.0f MB", 0, ours.mb, theirs.mb},
-			{"Memory", "%.0f MB", 0, ours.anonMB, theirs.anonMB},
-			{"CPU against the previous release", "%.2f", 1.1, ratios(ours.cpu, theirs.cpu), theirs.cpu},
+			{"Memory", "%.0f MB", anonLimit, ours.anonMB, theirs.anonMB},
 		} {
 			b.column = c.column
 			b.cell(q.what, c.format, c.limit, median, c.ours)
@@ -122,14 +131,21 @@ func (b *bench) questionsScale() {
 		b.ratioIn("MB", "`"+args+"` of two hours: the download with 75 hours stored, against 7.5", 1.5,
 			"75 hours", long.mb, "7.5 hours", short.mb)
 	}
-	a := b.newAsker(b.serveHistory(1000, 6*time.Hour, 6*time.Hour))
-	edits := question{what: "`kube history -A` of two hours", args: "kube history -A --since " + ago(a.Server, 2*time.Hour)}
-	for _, q := range append(questionsTo(a.Server), edits) {
-		var c answerCosts
-		b.inTurn(func() { b.ask(a, "bin", q.args, &c) })
-		b.cell("memory at 1,000 nodes: "+q.what, "%.0f MB", 300, slices.Max, c.anonMB)
-		b.figures[len(b.figures)-1].detail += "; seconds: " + list(c.seconds)
-	}
+	var edits answerCosts
+	large := b.serveHistory(1000, 6*time.Hour, 6*time.Hour)
+	b.inTurn(func() { b.ask(asker{Server: large}, "bin", "kube history -A --since "+ago(large, 2*time.Hour), &edits) })
+	b.cell("memory at 1,000 nodes: `kube history -A` of two hours", "%.0f MB", 300, slices.Max, edits.anonMB)
+}
+
+// questionsLarge asks about 1,000 nodes, just before their next extra snapshot is due.
+func (b *bench) questionsLarge() {
+	a := b.newAsker(b.serveHistory(1000, 82*time.Minute, 82*time.Minute))
+	b.compareAnswers(a, 300, append(questionsTo(a.Server), []question{
+		{what: "`kube get all` of a namespace", args: "kube get all -n team-1 -o name"},
+		{what: "`kube diff` of a namespace", args: fmt.Sprintf("kube diff %d newest -n shop", a.BeforeDeletion)},
+		{what: "`keys get --keys-only` of all keys", args: "keys get --prefix --keys-only"},
+		{what: "`kube census`", args: "kube census"},
+	}...))
 }
 
 // ask runs one command of the programs in a directory.
@@ -140,7 +156,11 @@ func (b *bench) ask(a asker, programs, args string, c *answerCosts) {
 	var answer bytes.Buffer
 	cmd.Stdout, cmd.Env = &answer, append(cmd.Env, "KUBECONFIG="+a.kubeconfig)
 	a.TakeTraffic()
-	seconds, anonMB := b.took(cmd)
+	exit := fail.OK
+	if strings.HasPrefix(args, "kube diff") { // it finds differences
+		exit = fail.Wanting
+	}
+	seconds, anonMB := b.tookExiting(exit, cmd)
 	traffic := a.TakeTraffic()
 	c.seconds, c.anonMB, c.answer = append(c.seconds, seconds), append(c.anonMB, anonMB), answer.String()
 	c.cpu = append(c.cpu, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds())

@@ -68,6 +68,7 @@ func (b *bench) realSize(o synthetic.Options, cpuLimit, anonLimit float64) {
 	b.ratio("CPU for the newest point, against the previous release", 0, "now", ours.cpu, "previous", theirs.cpu)
 	b.ratio("right after the snapshot, against the previous release", 1.1,
 		"now", oursEarly.seconds, "previous", theirsEarly.seconds)
+	b.beforeExtraSnapshot(s, o.SnapshotAge, ours)
 	if cpuLimit == 0 {
 		return
 	}
@@ -81,6 +82,21 @@ func (b *bench) realSize(o synthetic.Options, cpuLimit, anonLimit float64) {
 		oursBack.perSegment, theirsBack.perSegment)
 	b.ratio("CPU for that point, against the previous release", cpuLimit, "now", oursBack.cpu, "previous",
 		theirsBack.cpu)
+}
+
+// beforeExtraSnapshot restores the last point before stewardd would have taken an extra snapshot.
+func (b *bench) beforeExtraSnapshot(s *synthetic.Server, age time.Duration, without restoreCosts) {
+	base := s.Newest().Database
+	share := float64(max(base.Size, 256<<20)) / float64(s.Needed.RawBytes)
+	share = min(1, max(share, time.Hour.Seconds()/age.Seconds()))
+	at := fmt.Sprint(int64(base.Revision) + int64(share*float64(s.Revision-base.Revision)))
+	var c restoreCosts
+	b.inTurn(func() { b.measureRestore(s, lab.Path("bin/steward"), &c, "--to-revision", at) })
+	b.cell("with extra snapshots: the time between two", "%.0f min", 0, median, []float64{share * age.Minutes()})
+	b.cell("with extra snapshots: the longest restore", "%.0f s", 0, median, c.seconds)
+	b.cell("with extra snapshots: its peak on the disk", "%.0f MB", 0, slices.Max, c.diskMB)
+	b.ratio("that restore against the longest without them", 0, "with", c.seconds, "without", without.seconds)
+	b.ratioIn("MB", "its disk against the same", 0, "with", c.diskMB, "without", without.diskMB)
 }
 
 func divided(values []float64, by float64) (parts []float64) {

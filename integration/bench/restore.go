@@ -17,10 +17,7 @@ func (b *bench) restores() {
 		exec.Command("zstd", "-q", "-f", "-T0", plain, "-o", packed), r.curl("-T", packed, object),
 		r.steward("backup", "create", "--endpoints", r.etcd.Endpoint(0), "--recipient", r.recipient))
 	target := filepath.Join(r.dir, "restored")
-	etcdutl := func(file string) *exec.Cmd {
-		return exec.Command(lab.Tool(b, "etcdutl"), "snapshot", "restore", file, "--data-dir", target,
-			"--bump-revision", "1000000000", "--mark-compacted")
-	}
+	etcdutl := func(file string) *exec.Cmd { return b.etcdutlRestore(file, target) }
 	var ours, local, usual []float64
 	for range b.rounds {
 		run := func(cmds ...*exec.Cmd) float64 {
@@ -43,4 +40,9 @@ func (b *bench) restores() {
 		1.3, "steward", ours, "etcdutl", local)
 	b.ratio("`restore data-dir` against download, `zstd -d`, `etcdutl snapshot restore`", 0.65, "steward",
 		ours, "usual", usual)
+}
+
+func (b *bench) etcdutlRestore(file, target string) *exec.Cmd {
+	return exec.Command(lab.Tool(b, "etcdutl"), "snapshot", "restore", file, "--data-dir", target,
+		"--bump-revision", "1000000000", "--mark-compacted")
 }

@@ -25,12 +25,12 @@ type rounds struct {
 	lag, daemonAnon, daemonCPU       []float64
 }
 
-// sizes measures what an operator asks, at a twentieth of -mb, at -mb and at four times as much.
+// sizes measures what an operator asks, at a twentieth and half of -mb, at -mb and at four times as much.
 func (b *bench) sizes() {
 	r := b.startEmpty()
 	defer r.etcd.Stop(0)
 	filled := 0
-	for _, mb := range []int{b.mb / 20, b.mb, 4 * b.mb} {
+	for _, mb := range []int{b.mb / 20, b.mb / 2, b.mb, 4 * b.mb} {
 		r.fill(b, filled, mb, false)
 		filled, r.cluster, b.column = mb, fmt.Sprint("mb", mb), number(float64(mb))+" MB"
 		b.measureSize(r)
@@ -48,9 +48,15 @@ func (b *bench) measureSize(r *rig) {
 	}
 	r.timeRecording(b, w, &v)
 	target := filepath.Join(r.dir, "restored")
-	for range b.rounds {
-		r.timeDataDir(b, &v)
-	}
+	plain := filepath.Join(r.dir, "plain.db")
+	b.took(r.backUp(), exec.Command(lab.Tool(b, "etcdctl"), "--endpoints", r.etcd.Endpoint(0), "snapshot", "save", plain))
+	var stock []float64
+	b.inTurn(func() { r.timeDataDir(b, &v) }, func() {
+		s, _ := b.took(b.etcdutlRestore(plain, target))
+		stock = append(stock, s)
+		b.remove(target)
+	})
+	b.remove(plain)
 	restoreRequests := r.countRequests(b, r.restore(target))
 	start := r.timeStart(b, target)
 	b.remove(target)
@@ -58,6 +64,7 @@ func (b *bench) measureSize(r *rig) {
 
 	b.cell("writes at risk: the longest time from a write to the store", "%.1f s", 12, slices.Max, v.lag)
 	b.cell("time of `restore data-dir`", "%.1f s", 0, median, v.restore)
+	b.cell("the same against `etcdutl` with a local, plain file", "%.2f", 0.5, median, ratios(v.restore, stock))
 	b.cell("time that etcd then needs to start (one round)", "%.1f s", 0, median, []float64{start})
 	b.cell("time of a snapshot", "%.1f s", 0, median, v.backup)
 	b.cell("etcd's slowest write during a snapshot", "%.0f ms", 0, slices.Max, v.slowestWrite)
