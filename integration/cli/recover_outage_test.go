@@ -56,8 +56,23 @@ func TestWayBackIsWhole(t *testing.T) {
 	d.write(m1)
 	screen = d.recovers(d.laptop, back)
 	if !strings.Contains(screen, "LACKS the discarded writes") || strings.Contains(screen, "take the restore back") {
-		t.Error("want the missing revisions, and no way back")
+		t.Fatal("want the missing revisions, and no way back")
 	}
+	holder := d.n.Machine(strings.Fields(printed(t, screen, `old\s+data\s+on\s+m\d`))[3])
+	all := slices.Clone(d.n.Machines)
+	all[slices.Index(all, holder)], all[0] = all[0], holder
+	d.recoversOnEach(printed(t, screen, `steward recover --from-file \S+`), all...)
+	got = forge.Must(d.c.Client(t, m1.Endpoint).Get(t.Context(), "/written/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	if got.Count != int64(d.written) {
+		t.Errorf("%d of %d keys are back from the old data", got.Count, d.written)
+	}
+
+	d.write(m1)
+	back = fmt.Sprint(d.overSSH(), " --wiped m1,m2,m3 --to-revision ", d.awaitStored(m1)-1)
+	for _, m := range d.c.Members {
+		d.loseData(m)
+	}
+	d.wantAll(d.recovers(d.laptop, back), "no master could tell of later ones")
 }
 
 // TestOutageWithSlowKubelet restores while clients write, and one kubelet does not react at all. Neither a

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"etcd-steward/backup/dbfile"
@@ -32,16 +33,32 @@ func (j *job) reportOldEnd() {
 	}
 }
 
-// OldEnd returns the last revision of a cluster that the fence has found, and a party whose old data have it.
-// It is 0 if no machine had readable data of that cluster.
-func (b Basis) OldEnd(st *plan.State, of object.ClusterID) (party string, last object.Revision) {
+// OldData are the renamed data of a machine.
+type OldData struct {
+	Host, Dir string
+	Revision  object.Revision
+}
+
+// OldEnd returns the old data with the last revision of a cluster that the fence has found. They are zero if
+// no machine had readable data of that cluster.
+func (b Basis) OldEnd(st *plan.State, of object.ClusterID) (last OldData) {
 	for _, p := range b.Parties() {
 		var end oldEnd
-		step := st.Steps[StepName(Fence, 0, p)]
-		isKnown := step != nil && json.Unmarshal(step.Result, &end) == nil
-		if isKnown && end.Cluster == of && end.Revision > last {
-			party, last = p, end.Revision
+		var moved replaced
+		read := func(action string, result any) bool {
+			step := st.Steps[StepName(action, 0, p)]
+			return step != nil && json.Unmarshal(step.Result, result) == nil
+		}
+		if !read(Fence, &end) || end.Cluster != of || end.Revision <= last.Revision {
+			continue
+		}
+		last = OldData{Host: p, Revision: end.Revision}
+		if claim := st.Parties[p]; claim != nil {
+			last.Host = cmp.Or(claim.Machine.Host, p)
+		}
+		if read(Replace, &moved) && len(moved.Aside) > 0 {
+			last.Dir = moved.Aside[0]
 		}
 	}
-	return party, last
+	return last
 }

@@ -193,7 +193,8 @@ func (c checklist) addWayBack(ctx context.Context) {
 		return
 	}
 	replaced := point.Point{Timeline: cmp.Or(c.at.Current, c.at.Timeline)}
-	party, end := c.basis.OldEnd(c.state, replaced.Timeline.Cluster)
+	old := c.basis.OldEnd(c.state, replaced.Timeline.Cluster)
+	end := old.Revision
 	if end <= c.at.Revision { // the restored cluster has it, as after a survivor's restore
 		end = 0
 	}
@@ -209,7 +210,9 @@ func (c checklist) addWayBack(ctx context.Context) {
 	})
 	if err == nil && !isStored {
 		c.item(fmt.Sprintf("Check the data. The store LACKS the discarded writes after revision %d. "+
-			"Only the old data on %s has them, up to %d.", max(last.Revision, c.at.Revision), party, end))
+			"Only the old data on %s has them, up to %d. To restore that instead, type there:",
+			max(last.Revision, c.at.Revision), old.Host, end),
+			hint.F("{steward recover --from-file %s}", cmp.Or(old.Dir, "DIR")).Elsewhere())
 	}
 	if !isStored || last.Revision <= c.at.Revision {
 		return
@@ -220,7 +223,11 @@ func (c checklist) addWayBack(ctx context.Context) {
 	} else {
 		back = c.Complete(back)
 	}
-	c.item("Check the data. The store has the discarded writes. To take the restore back:", back.Elsewhere())
+	stored := "the discarded writes"
+	if old.Host == "" {
+		stored += fmt.Sprintf(" up to revision %d, and no master could tell of later ones", last.Revision)
+	}
+	c.item("Check the data. The store has "+stored+". To take the restore back:", back.Elsewhere())
 }
 
 // servesKubernetes also asks the restored etcd: API servers on other machines may have had no lease in the
