@@ -259,8 +259,7 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 		return err
 	}
 	say("restarting the kubelet: it has not started %s within %v", w.Name, limit)
-	err = c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
-	if err != nil {
+	if _, err := c.RestartKubelet(ctx); err != nil {
 		return err
 	}
 	return c.endStuckAPIServers(ctx, say, nil)

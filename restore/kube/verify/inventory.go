@@ -146,7 +146,8 @@ func (v *Inventory) Find(r kube.Ref) (InventoryEntry, bool) {
 // Keys returns the encryption keys that an API server needs.
 func (v *Inventory) Keys() []*KeyUse { return v.keys }
 
-// Objects yields what the reader would, without another pass over the change log, and without events.
+// Objects yields the listed objects of a query, without another pass over the change log. They lack their
+// leases' IDs.
 func (v *Inventory) Objects(_ context.Context, q kube.Query) iter.Seq2[*kube.Object, error] {
 	return func(yield func(*kube.Object, error) bool) {
 		for _, t := range v.Types() {

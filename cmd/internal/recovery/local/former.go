@@ -72,10 +72,12 @@ func shareFormer(ctx context.Context, s *session.Session, isNew bool) {
 	}
 	withKV(ctx, access, v, func(kv pb.KVClient) {
 		switch {
-		case len(voters) == 0:
+		case len(voters) == 0: // if the list stays, all on it are back
 			_, _ = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(formerKey)})
 		case isNew || len(askFormer(ctx, kv)) > 0:
-			_, _ = kv.Put(ctx, &pb.PutRequest{Key: []byte(formerKey), Value: text})
+			if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(formerKey), Value: text}); err != nil {
+				s.Warn("only this master knows which ones are still missing, so check the end here: %v", err)
+			}
 		}
 	})
 }
