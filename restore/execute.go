@@ -80,7 +80,8 @@ func buildInWorkDirs(ctx context.Context, p *Plan, trial bool) (r datadir.Report
 	if err := p.makeWorkDirs(); err != nil {
 		return r, err
 	}
-	p.proven, p.noRoom, p.isLean, p.inspected = nil, nil, false, false // a plan can be tried, and then executed
+	// A plan can be tried, and then executed.
+	p.proven, p.noRoom, p.isLean, p.inspected = nil, nil, false, false
 	p.options.beforeStep("fetch")
 	sum, err := p.rebuildDatabase(ctx, trial)
 	if err == nil && p.proven == nil {

@@ -41,7 +41,8 @@ func Prefix(p string) Range {
 func (r Range) Has(key []byte) bool {
 	has := bytes.Equal(key, r.Key)
 	if r.End != nil {
-		has = bytes.Compare(key, r.Key) >= 0 && (bytes.Equal(r.End, []byte{0}) || bytes.Compare(key, r.End) < 0)
+		isOpen := bytes.Equal(r.End, []byte{0})
+		has = bytes.Compare(key, r.Key) >= 0 && (isOpen || bytes.Compare(key, r.End) < 0)
 	}
 	return has && (r.Only == nil || r.Only(key))
 }

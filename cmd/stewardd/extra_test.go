@@ -20,12 +20,13 @@ func TestExtraSnapshot(t *testing.T) {
 	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	began := time.Now().Add(-61 * time.Minute)
+	access := probe.Access{Endpoints: r.etcd.Endpoints(), TLS: r.etcd.TLSConfig(t)}
+	spool := snapshot.SpoolOptions{Dir: t.TempDir(), Recipients: []age.Recipient{r.identity.Recipient()}}
 	daemons := map[string]*stewardd{}
 	for _, name := range []string{"on", "off"} {
 		forge.Must(backup.Create(t.Context(), backup.CreateOptions{
 			Repo: r.repo(name), Host: "m1", Now: func() time.Time { return began },
-			Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: r.etcd.Endpoints(), TLS: r.etcd.TLSConfig(t)}},
-			Spool:   snapshot.SpoolOptions{Dir: t.TempDir(), Recipients: []age.Recipient{r.identity.Recipient()}},
+			Cluster: snapshot.Cluster{Access: access}, Spool: spool,
 		}))
 		// Its last tick was before that backup.
 		schedule := began.UTC().Add(-time.Minute).Format("4 15 * * *")

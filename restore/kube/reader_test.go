@@ -229,7 +229,7 @@ func TestSourceFails(t *testing.T) {
 	}
 }
 
-// TestRangeIsNarrow: a query gives the objects that match among all, and asks for no key of another namespace.
+// TestRangeIsNarrow: a query asks for every key that matches, and for none of another namespace.
 func TestRangeIsNarrow(t *testing.T) {
 	s, names := kubetest.New(), []string{"kube-system", "shop", "shop-2", "pods"}
 	for _, ns := range names {

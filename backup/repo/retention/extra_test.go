@@ -36,7 +36,10 @@ func afterPrune(p Policy, items []Item) (stay []Item) {
 }
 
 func randomPolicy(rng *rand.Rand) Policy {
-	return Policy{Last: 2 + rng.IntN(4), Hourly: rng.IntN(30), Daily: rng.IntN(9), Weekly: rng.IntN(5), Monthly: rng.IntN(3)}
+	return Policy{
+		Last: 2 + rng.IntN(4), Hourly: rng.IntN(30), Daily: rng.IntN(9), Weekly: rng.IntN(5),
+		Monthly: rng.IntN(3),
+	}
 }
 
 // TestExtrasFillNoSlot: the same regular backups stay with and without extra ones, and of those only the ones

@@ -64,13 +64,15 @@ func TestStoreCost(t *testing.T) {
 			}
 		})
 		expect("show", meter.Cost{Requests: 20, Sequence: 16, Bytes: 2.5e6}, func() {
-			if d := forge.Must(backup.Show(ctx, open(), point.Newest)); d.Log.To != last || d.Log.Segments != 2160 {
+			d := forge.Must(backup.Show(ctx, open(), point.Newest))
+			if d.Log.To != last || d.Log.Segments != 2160 {
 				t.Errorf("%+v", d.Log)
 			}
 		})
 		expect("fleet", meter.Cost{Requests: 20, Sequence: 18, Bytes: 3.5e6}, func() {
 			trusting := func() (*trust.Policy, error) { return policy, nil }
-			row := forge.Must(checkup.ReadFleet(ctx, checkup.FleetOptions{Store: m.Open(t), Trust: trusting}))[0]
+			o := checkup.FleetOptions{Store: m.Open(t), Trust: trusting}
+			row := forge.Must(checkup.ReadFleet(ctx, o))[0]
 			if row.RecordedRevision != last || row.Objects < int(last) || row.State == checkup.FleetUnknown {
 				t.Errorf("%+v", row)
 			}

@@ -97,7 +97,9 @@ func (l *fleetListing) search(key string) (int, bool) {
 
 // List implements store.Store.
 func (l *fleetListing) List(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
-	overlaps := func(dir string) bool { return strings.HasPrefix(dir, prefix) || strings.HasPrefix(prefix, dir) }
+	overlaps := func(dir string) bool {
+		return strings.HasPrefix(dir, prefix) || strings.HasPrefix(prefix, dir)
+	}
 	if slices.ContainsFunc(l.unlisted, overlaps) {
 		return l.listStore(ctx, prefix, after)
 	}
