@@ -94,7 +94,7 @@ func (r *runner) tryExtra(ctx context.Context, now time.Time) time.Duration {
 	switch {
 	case w == nil || !w.isDue(now):
 		return 0
-	case r.isPaused(ctx):
+	case r.isPaused(ctx), r.job.impaired != nil && r.job.impaired(ctx):
 		return time.Minute
 	}
 	aside := *r

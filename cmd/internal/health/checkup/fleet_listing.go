@@ -52,7 +52,7 @@ var errReadOnly = &store.Error{Op: "write", Kind: store.Unsupported, Err: errors
 
 // load lists the repository of a cluster, from a key on.
 func (l *fleetListing) load(ctx context.Context, cluster, after string) error {
-	segments := 0
+	segments, longLog := 0, ""
 	for info, err := range l.listStore(ctx, cluster+"/", after) {
 		if err != nil {
 			return err
@@ -64,13 +64,15 @@ func (l *fleetListing) load(ctx context.Context, cluster, after string) error {
 		}
 		if segments++; segments > maxListedSegments {
 			timeline, _, _ := strings.Cut(key, "/")
-			dir := cluster + "/" + timeline + "/changes"
-			l.unlisted = append(l.unlisted, dir+"/")
-			return l.load(ctx, cluster, dir+"0") // the byte after the slash
+			longLog = cluster + "/" + timeline + "/changes"
+			break
 		}
 	}
-	l.loaded = true
-	return nil
+	if l.loaded = longLog == ""; l.loaded {
+		return nil
+	}
+	l.unlisted = append(l.unlisted, longLog+"/")
+	return l.load(ctx, cluster, longLog+"0") // the byte after the slash
 }
 
 func (l *fleetListing) listStore(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
