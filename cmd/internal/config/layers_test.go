@@ -86,6 +86,7 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].snapshot.member":        "any (default)",
 		"clusters[0].snapshot.spool":         "/var/cache/steward/spool (default)",
 		"clusters[0].snapshot.stall_timeout": "1m (default)",
+		"clusters[0].snapshot.extra":         "true (default)",
 		"clusters[0].snapshot.retries":       "30 (default)",
 		"clusters[0].snapshot.compact":       "never (default)",
 		"clusters[0].changes.enabled":        "true (default)",
