@@ -79,11 +79,27 @@ func markedFiles(dir string) (found []string) {
 }
 
 // stopWhileDecrypted starts a command, and leaves it stopped at a moment when it has the marked value in a
-// file, with or without a name. meanwhile is called at each try.
+// file, with or without a name. meanwhile is called at each try. On a busy machine, the command can run to its
+// end between two tries. It is then started again.
 func stopWhileDecrypted(t *testing.T, cmd *exec.Cmd, meanwhile func()) {
 	t.Helper()
+	for starts := 1; !catchDecrypted(t, cmd, meanwhile); starts++ {
+		if err := cmd.Wait(); starts == 10 {
+			t.Fatalf("it has ended before it was seen to decrypt: %v", err)
+		}
+		forge.Must(0, os.RemoveAll(filepath.Join(cmd.Dir, "result")))
+		*cmd = exec.Cmd{
+			Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Dir: cmd.Dir, Stdin: cmd.Stdin, Stderr: cmd.Stderr,
+			SysProcAttr: cmd.SysProcAttr,
+		}
+	}
+}
+
+// catchDecrypted reports false if the command has ended instead.
+func catchDecrypted(t *testing.T, cmd *exec.Cmd, meanwhile func()) bool {
 	forge.Must(0, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Process.Kill() })
+	process := cmd.Process
+	t.Cleanup(func() { _ = process.Kill() })
 	for pid := cmd.Process.Pid; ; time.Sleep(time.Millisecond) {
 		meanwhile()
 		forge.Must(0, cmd.Process.Signal(syscall.SIGSTOP))
@@ -91,11 +107,11 @@ func stopWhileDecrypted(t *testing.T, cmd *exec.Cmd, meanwhile func()) {
 		forge.Must(0, unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), untilStopped, nil))
 		open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 		if len(open) == 0 {
-			t.Fatalf("it has ended before it was seen to decrypt: %v", cmd.Wait())
+			return false
 		}
 		for _, fd := range open {
 			if path, _ := os.Readlink(fd); strings.HasPrefix(path, cmd.Dir) && isMarked(fd) {
-				return
+				return true
 			}
 		}
 		forge.Must(0, cmd.Process.Signal(syscall.SIGCONT))
