@@ -79,8 +79,8 @@ func markedFiles(dir string) (found []string) {
 }
 
 // stopWhileDecrypted starts a command, and leaves it stopped at a moment when it has the marked value in a
-// file, with or without a name. meanwhile is called at each try. On a busy machine, the command can run to its
-// end between two tries. It is then started again.
+// file, with or without a name. meanwhile is called at each try. On a busy machine, the command can run to
+// its end between two tries. It is then started again.
 func stopWhileDecrypted(t *testing.T, cmd *exec.Cmd, meanwhile func()) {
 	t.Helper()
 	for starts := 1; !catchDecrypted(t, cmd, meanwhile); starts++ {
