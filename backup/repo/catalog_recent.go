@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// longLog is the number of segments from which a summary is stored and looked for. It is less than a
+	// LongLog is the number of segments from which a summary is stored and looked for. It is less than a
 	// page.
-	longLog = 500
+	LongLog = 500
 	// singleBatches is how many batches stay unfolded after a summary: a restore would list them again.
 	singleBatches = 4
 )
@@ -40,7 +40,7 @@ func recentCatalog(ctx context.Context, r *Repo, from object.Revision,
 		if err != nil {
 			return nil, err
 		}
-		if l.addObject(info, false); asked || len(l.catalog.Segments) < longLog {
+		if l.addObject(info, false); asked || len(l.catalog.Segments) < LongLog {
 			continue
 		}
 		asked = true
@@ -137,7 +137,7 @@ func judgeRuns(ctx context.Context, r *Repo, runs SegmentRuns) (out SegmentRuns,
 
 // RenewSummary replaces the stored summary with that of a FoldedCatalog, if the change log is long.
 func RenewSummary(ctx context.Context, r *Repo, c *Catalog) error {
-	if CountSegments(c.Segments...) < longLog {
+	if CountSegments(c.Segments...) < LongLog {
 		return nil
 	}
 	runs, err := settledRuns(ctx, r, c)

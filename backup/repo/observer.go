@@ -155,7 +155,7 @@ func (o *Observer) listCatalog(ctx context.Context, r *Repo, thorough bool) (*Ca
 
 // updateSummary stores the summary of the last view, if that has news. full says that it skipped nothing.
 func (o *Observer) updateSummary(ctx context.Context, r *Repo, full bool) error {
-	if CountSegments(o.last.Catalog.Segments...) < longLog {
+	if CountSegments(o.last.Catalog.Segments...) < LongLog {
 		o.settled = Summary{}
 		return nil
 	}

@@ -306,16 +306,8 @@ func (r *runner) tryDemand(ctx context.Context, now time.Time) (coord.LeaseOutco
 // attempt claims the tick and does the work if the claim succeeds. If another daemon holds the tick, it
 // returns when that lease expires.
 func (r *runner) attempt(loop context.Context, w claim) (coord.LeaseOutcome, time.Time, error) {
-	ctx, cancel := context.WithTimeout(r.work, r.job.limit)
-	defer cancel()
 	defer r.after()
-	defer r.pulse.beatDuring(ctx, r.id)()
-
-	l, o := r.takeLease(ctx, w)
-	err := ctx.Err()
-	if o == coord.LeaseMine {
-		err = r.myTurn(ctx, loop, l, w)
-	}
+	l, o, err := r.underLease(loop, w, r.runJob)
 	switch {
 	case err == nil:
 		if o == coord.LeaseHeld {
@@ -350,6 +342,19 @@ func (r *runner) attempt(loop context.Context, w claim) (coord.LeaseOutcome, tim
 	return o, time.Time{}, err
 }
 
+// underLease calls run if the claim succeeds. It leaves the job's state alone.
+func (r *runner) underLease(loop context.Context, w claim, run func(context.Context) error,
+) (*coord.Lease, coord.LeaseOutcome, error) {
+	ctx, cancel := context.WithTimeout(r.work, r.job.limit)
+	defer cancel()
+	defer r.pulse.beatDuring(ctx, r.id)()
+	l, o := r.takeLease(ctx, w)
+	if o != coord.LeaseMine {
+		return l, o, ctx.Err()
+	}
+	return l, o, r.myTurn(ctx, loop, l, w, run)
+}
+
 // takeLease claims a tick. The lease only spares double work, so without an answer the tick is this daemon's,
 // with a nil lease. A prune has a lock of its own.
 func (r *runner) takeLease(ctx context.Context, w claim) (*coord.Lease, coord.LeaseOutcome) {
@@ -379,7 +384,8 @@ var errStopping = errors.New("stopping")
 func leaseKey(job string) string { return "coordination/jobs/" + job + ".json" }
 
 // myTurn does the work and releases the lease, if there is one.
-func (r *runner) myTurn(ctx, loop context.Context, l *coord.Lease, w claim) error {
+func (r *runner) myTurn(ctx, loop context.Context, l *coord.Lease, w claim, run func(context.Context) error,
+) error {
 	result := "done before"
 	already, err := w.isDone(ctx)
 	switch {
@@ -388,7 +394,7 @@ func (r *runner) myTurn(ctx, loop context.Context, l *coord.Lease, w claim) erro
 		err = errStopping
 	default:
 		result = "done"
-		err = r.runHeld(ctx, l)
+		err = r.runHeld(ctx, l, run)
 	}
 	if l == nil {
 		return err
@@ -429,8 +435,8 @@ func (w claim) isDone(ctx context.Context) (bool, error) {
 	return w.done(ctx, w.tick)
 }
 
-// runHeld runs the job and renews the lease. The job outlasts a lost lease: whoever has it may fail too.
-func (r *runner) runHeld(ctx context.Context, l *coord.Lease) error {
+// runHeld calls run and renews the lease. The work outlasts a lost lease: whoever has it may fail too.
+func (r *runner) runHeld(ctx context.Context, l *coord.Lease, run func(context.Context) error) error {
 	if l != nil {
 		held, stop := l.Hold(ctx)
 		defer stop()
@@ -441,6 +447,10 @@ func (r *runner) runHeld(ctx context.Context, l *coord.Lease) error {
 			}()
 		}
 	}
+	return run(ctx)
+}
+
+func (r *runner) runJob(ctx context.Context) error {
 	r.state.start()
 	began := time.Now()
 	err := r.job.run(ctx)

@@ -97,9 +97,8 @@ func (r *runner) tryExtra(ctx context.Context, now time.Time) time.Duration {
 	case r.isPaused(ctx), r.job.impaired != nil && r.job.impaired(ctx):
 		return time.Minute
 	}
-	aside := *r
-	aside.job.run, aside.state = w.run, &jobState{failures: map[string]uint64{}}
-	_, _, err := aside.attempt(ctx, claim{tick: now, ttl: leaseFor(extraEvery), done: w.done, demanded: true})
+	defer r.after()
+	_, _, err := r.underLease(ctx, claim{tick: now, ttl: leaseFor(extraEvery), done: w.done, demanded: true}, w.run)
 	if err != nil && ctx.Err() == nil {
 		r.log.Warn("extra snapshot failed", "reason", reason(err), "error", err, "hint", hintOf(err))
 	}

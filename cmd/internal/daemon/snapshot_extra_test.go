@@ -3,14 +3,18 @@ package daemon
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"etcd-steward/backup/recorder"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/repotest"
 )
 
 // TestLogGrowth: whenever a daemon began to record, and however the log is folded, a snapshot is due just
@@ -42,10 +46,10 @@ func TestLogGrowth(t *testing.T) {
 	}
 }
 
-// TestExtraWork: three daemons that always want more do it once an hour, never in a pause, and miss no tick.
-// A failure is not the job's.
+// TestExtraWork: three daemons that always want more do it once an hour, never in a pause or without
+// a quorum, and miss no tick. A failure is not the job's.
 func TestExtraWork(t *testing.T) {
-	for _, failure := range []error{nil, errors.New("no space")} {
+	for i, failure := range []error{nil, errors.New("no space")} {
 		synctest.Test(t, func(t *testing.T) {
 			sleepUntil(t, "2026-11-20T00:00:00Z")
 			st, ticks, extras, all := newStore(t), &history{}, &history{}, &history{}
@@ -64,8 +68,11 @@ func TestExtraWork(t *testing.T) {
 						run: func(context.Context) error { extras.add(who); all.add(who); return failure },
 					},
 				})
-				r.paused = func(context.Context, time.Duration) bool {
-					return len(ticks.all()) > 0 && time.Now().Before(pauseEnds)
+				hindered := func(context.Context) bool { return len(ticks.all()) > 0 && time.Now().Before(pauseEnds) }
+				if i == 0 {
+					r.paused = func(ctx context.Context, _ time.Duration) bool { return hindered(ctx) }
+				} else {
+					r.job.impaired = hindered
 				}
 				runners = append(runners, r)
 			}
@@ -86,5 +93,22 @@ func TestExtraWork(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestExtraIsNoTick: the retention would not keep an extra snapshot, so the schedule still takes its own.
+func TestExtraIsNoTick(t *testing.T) {
+	ctx, tick := t.Context(), time.Now()
+	r := repository{forge.Must(repo.Open(ctx, newStore(t), "main")), slog.New(slog.DiscardHandler)}
+	for _, isExtra := range []bool{true, false} {
+		m, data := repotest.NewManifest(line, 5, tick)
+		if isExtra {
+			m.ID = m.ID.AsExtra()
+			m.Object.Key = object.DataKey(line, 5, m.ID, true)
+		}
+		forge.Must(0, errors.Join(r.PutData(ctx, m, repotest.Source(data)), r.PutManifest(ctx, m)))
+		if isDone := forge.Must(r.streamedSince(ctx, tick)); isDone == isExtra {
+			t.Errorf("extra: %v, the tick is done: %v", isExtra, isDone)
+		}
 	}
 }

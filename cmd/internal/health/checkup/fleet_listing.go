@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 )
@@ -22,8 +23,6 @@ const (
 	maxListingObjects = 500_000
 	maxListingReads   = 500
 	maxListingBytes   = 64 << 20
-	// maxListedSegments is where a change log becomes long, and its summary saves requests.
-	maxListedSegments = 500
 )
 
 // fleetListing is a read-only view of one repository. It answers List and Head from a single listing, and
@@ -62,7 +61,7 @@ func (l *fleetListing) load(ctx context.Context, cluster, after string) error {
 		if !object.IsSegmentKey(key) {
 			continue
 		}
-		if segments++; segments > maxListedSegments {
+		if segments++; segments > repo.LongLog {
 			timeline, _, _ := strings.Cut(key, "/")
 			longLog = cluster + "/" + timeline + "/changes"
 			break

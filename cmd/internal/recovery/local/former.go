@@ -66,20 +66,22 @@ func shareFormer(ctx context.Context, s *session.Session, isNew bool) {
 	if err != nil || s.Config.Store != "" {
 		return
 	}
+	isNeeded := isNew && len(voters) > 0
 	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
-	if err != nil {
-		return
-	}
-	withKV(ctx, access, v, func(kv pb.KVClient) {
-		switch {
-		case len(voters) == 0: // if the list stays, all on it are back
-			_, _ = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(formerKey)})
-		case isNew || len(askFormer(ctx, kv)) > 0:
-			if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(formerKey), Value: text}); err != nil {
-				s.Warn("only this master knows which ones are still missing, so check the end here: %v", err)
+	if err == nil {
+		err = withKV(ctx, access, v, func(kv pb.KVClient) (err error) {
+			if len(voters) == 0 { // if the list stays, all on it are back
+				_, err = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(formerKey)})
+			} else if isNeeded = isNew || len(askFormer(ctx, kv)) > 0; isNeeded {
+				_, err = kv.Put(ctx, &pb.PutRequest{Key: []byte(formerKey), Value: text})
 			}
-		}
-	})
+			return err
+		})
+	}
+	if err != nil && isNeeded {
+		s.Warn("only this master knows which ones are still missing (%v); when all are back, type here: %s", err,
+			hint.F("{steward recover}"))
+	}
 }
 
 // askFormer returns none if the key cannot be read.
@@ -91,25 +93,28 @@ func askFormer(ctx context.Context, kv pb.KVClient) (voters []recovery.Member) {
 	return voters
 }
 
-// withKV calls use for the first member of a view that has a quorum, if there is one.
-func withKV(ctx context.Context, access probe.Access, v *probe.View, use func(pb.KVClient)) {
+// withKV calls use for the first member of a view that has a quorum.
+func withKV(ctx context.Context, access probe.Access, v *probe.View, use func(pb.KVClient) error) error {
 	for _, a := range v.Answering() {
 		if !a.Quorum {
 			continue
 		}
 		if conn, err := probe.DialURL(ctx, access, a.Endpoint, a.MemberID); err == nil {
-			use(pb.NewKVClient(conn))
-			_ = conn.Close()
-			return
+			defer func() { _ = conn.Close() }()
+			return use(pb.NewKVClient(conn))
 		}
 	}
+	return errors.New("no member with a quorum answers")
 }
 
 // findFormer prefers this master's own list.
 func (l *look) findFormer(ctx context.Context, v *probe.View) (err error) {
 	f := &l.facts
 	if f.Former, err = readFormer(l.Session); err == nil && f.Former == nil && l.Config.Store == "" {
-		withKV(ctx, l.access, v, func(kv pb.KVClient) { f.Former = askFormer(ctx, kv) })
+		_ = withKV(ctx, l.access, v, func(kv pb.KVClient) error { // the look reports a lost quorum
+			f.Former = askFormer(ctx, kv)
+			return nil
+		})
 	}
 	return err
 }

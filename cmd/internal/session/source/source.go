@@ -320,6 +320,7 @@ func (o *Objects) OpenRepos(ctx context.Context, s *session.Session, q *Request,
 // OpenAt fetches a restore point, and reports which one it is. The caller must close the result.
 func (o *Objects) OpenAt(ctx context.Context, s *session.Session, at point.Point,
 ) (*keys.Objects, error) {
+	budget := session.BoundToOnePoint()
 	r, err := o.OpenRepo(ctx, s, Read(at))
 	if err != nil {
 		return nil, err
@@ -329,6 +330,6 @@ func (o *Objects) OpenAt(ctx context.Context, s *session.Session, at point.Point
 		return nil, err
 	}
 	s.NotePoint("", l.Resolved())
-	r.View.Limits.Budget = session.BoundToOnePoint()
+	r.View.Limits.Budget = budget
 	return r.OpenObjects(ctx, l)
 }

@@ -228,7 +228,7 @@ unless the output is a terminal, so that it can be put back.`,
 }
 
 func (o *getOptions) run(ctx context.Context, s *command.Call) error {
-	session.BoundMemory()
+	budget := session.BoundToOnePoint()
 	selected, err := o.keyRange(s)
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Call) error {
 		return err
 	}
 	s.NotePoint("", l.Resolved())
-	r.View.Limits = query.Limits{Budget: session.BoundToOnePoint(), KeysOnly: o.keysOnly}
+	r.View.Limits = query.Limits{Budget: budget, KeysOnly: o.keysOnly}
 	v, err := r.OpenView(ctx, l.Snapshot)
 	if err != nil {
 		return err

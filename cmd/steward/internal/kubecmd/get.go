@@ -53,7 +53,6 @@ namespace "default". Without a TYPE it prints all types.` + objectDetails,
 }
 
 func (o *getOptions) run(ctx context.Context, s *command.Call) (err error) {
-	session.BoundMemory()
 	if err := o.chooseOutput(s); err != nil {
 		return err
 	}
@@ -207,7 +206,6 @@ type censusAnswer struct {
 }
 
 func (o *censusOptions) run(ctx context.Context, s *command.Call) (err error) {
-	session.BoundMemory()
 	if o.top < 1 || o.top > censusTopMax {
 		return s.Usage("--top %d: want 1 to %d", o.top, censusTopMax)
 	}
