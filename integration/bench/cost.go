@@ -12,8 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"filippo.io/age"
-
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/forge"
@@ -132,7 +131,7 @@ clusters:
 	snapshot, _ := forge.Must(r.Catalog(b.Context())).Newest()
 	last := snapshot.Revision + newSegments
 	h := s.meter.NewHistory(b, policy, snapshot.Timeline, last)
-	h.Recipients = []age.Recipient{forge.Must(age.ParseX25519Recipient(s.recipient))}
+	h.Recipients = forge.Must(envelope.ParseRecipients([]string{s.recipient}))
 	h.Fill = &lab.FillOptions{ValueSize: 16}
 	unread := object.Revision(1)
 	if segments > keptSegments { // it is not verified

@@ -8,10 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"filippo.io/age"
-
 	"etcd-steward/backup/changelog"
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/envelope"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
@@ -64,7 +63,7 @@ const distinctValues = 8192
 
 // put stores the revisions first to last of a timeline.
 func (l eventLog) put(ctx context.Context, r *repo.Repo, line object.Timeline, first, last int64) error {
-	to, err := age.ParseX25519Recipient(l.recipient)
+	to, err := envelope.ParseRecipients([]string{l.recipient})
 	if err != nil {
 		return err
 	}
@@ -84,7 +83,7 @@ func (l eventLog) put(ctx context.Context, r *repo.Repo, line object.Timeline, f
 	}
 	for ; first <= last; first += per {
 		buf.Reset()
-		if err := w.Reset(&buf, []age.Recipient{to}); err != nil {
+		if err := w.Reset(&buf, to); err != nil {
 			return err
 		}
 		seg, err := l.encode(w, line, first, min(first+per-1, last), values)

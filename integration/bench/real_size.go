@@ -86,8 +86,9 @@ func (b *bench) realSize(o synthetic.Options, cpuLimit, anonLimit float64) {
 
 // beforeExtraSnapshot restores the last point before stewardd would have taken an extra snapshot.
 func (b *bench) beforeExtraSnapshot(s *synthetic.Server, age time.Duration, without restoreCosts) {
+	const smallLog = 256 << 20 // as in cmd/internal/daemon, which cannot be imported from here
 	base := s.Newest().Database
-	share := float64(max(base.Size, 256<<20)) / float64(s.Needed.RawBytes)
+	share := float64(max(base.Size, smallLog)) / float64(s.Needed.RawBytes)
 	share = min(1, max(share, time.Hour.Seconds()/age.Seconds()))
 	at := fmt.Sprint(int64(base.Revision) + int64(share*float64(s.Revision-base.Revision)))
 	var c restoreCosts
