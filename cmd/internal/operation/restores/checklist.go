@@ -210,7 +210,7 @@ func (c checklist) addWayBack(ctx context.Context) {
 	})
 	if err == nil && !isStored {
 		c.item(fmt.Sprintf("Check the data. The store LACKS the discarded writes after revision %d. "+
-			"Only the old data on %s has them, up to %d. To restore that instead, type there:",
+			"The old data on %s has them, up to %d. To restore that instead, type there:",
 			max(last.Revision, c.at.Revision), old.Host, end),
 			hint.F("{steward recover --from-file %s}", cmp.Or(old.Dir, "DIR")).Elsewhere())
 	}

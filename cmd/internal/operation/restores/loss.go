@@ -131,7 +131,8 @@ func (l *Loss) summary() string {
 	if l.hasSuccessor {
 		return "every write since the last restore or break, and before that: " + strings.Join(parts, "; ")
 	}
-	return "all changes since: " + strings.Join(parts, "; ")
+	// The counts are the store's, and etcd can be ahead of it.
+	return "all changes since, at least " + strings.Join(parts, "; ")
 }
 
 func (l *Loss) printObjects(page *term.Page) {
