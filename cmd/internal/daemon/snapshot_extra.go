@@ -98,7 +98,8 @@ func (r *runner) tryExtra(ctx context.Context, now time.Time) time.Duration {
 		return time.Minute
 	}
 	defer r.after()
-	_, _, err := r.underLease(ctx, claim{tick: now, ttl: leaseFor(extraEvery), done: w.done, demanded: true}, w.run)
+	turn := claim{tick: now, ttl: leaseFor(extraEvery), done: w.done, demanded: true}
+	_, _, err := r.underLease(ctx, turn, w.run)
 	if err != nil && ctx.Err() == nil {
 		r.log.Warn("extra snapshot failed", "reason", reason(err), "error", err, "hint", hintOf(err))
 	}
