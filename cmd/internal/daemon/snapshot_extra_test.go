@@ -68,7 +68,9 @@ func TestExtraWork(t *testing.T) {
 						run: func(context.Context) error { extras.add(who); all.add(who); return failure },
 					},
 				})
-				hindered := func(context.Context) bool { return len(ticks.all()) > 0 && time.Now().Before(pauseEnds) }
+				hindered := func(context.Context) bool {
+					return len(ticks.all()) > 0 && time.Now().Before(pauseEnds)
+				}
 				if i == 0 {
 					r.paused = func(ctx context.Context, _ time.Duration) bool { return hindered(ctx) }
 				} else {

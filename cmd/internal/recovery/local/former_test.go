@@ -12,7 +12,7 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestUnsharedFormer: if the other masters cannot learn who is missing, they call the cluster whole too early.
+// TestUnsharedFormer: masters that cannot learn who is missing call the cluster whole too early.
 func TestUnsharedFormer(t *testing.T) {
 	root := t.TempDir()
 	fixture.Put(t, root, "etc/steward/steward.yaml", "endpoints: [http://"+lab.NoListener+"]\n")
