@@ -3,6 +3,7 @@ package recorder
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -17,7 +18,7 @@ import (
 
 // TestDamagedSpool: a spooled segment that is damaged, missing or unreadable is never stored and blocks
 // nothing. It becomes a gap in the mark before the mark covers later revisions, and a full snapshot is
-// demanded.
+// demanded. That takes no longer because the store was away before.
 func TestDamagedSpool(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, path string){
 		"damaged": func(t *testing.T, path string) {
@@ -66,6 +67,12 @@ func testDamagedSpool(t *testing.T, spoil func(*testing.T, string), kept bool) {
 			return errors.Join(err, errors.New(s.Received.Hex()))
 		}
 		path = files[0]
+		return nil
+	})
+	lab.Eventually(t, 20*time.Second, "the pauses between uploads have grown", func() error {
+		if n := run.Status().UploadFailures; n < 3 {
+			return fmt.Errorf("%d failures", n)
+		}
 		return nil
 	})
 	spoil(t, path)

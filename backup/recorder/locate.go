@@ -221,12 +221,12 @@ func (f *follower) restartEmpty(ctx context.Context, t object.Timeline, snapshot
 	rec coord.Recorded,
 ) (have object.Revision, err error) {
 	have = snapshot
-	begun := rec.From
-	if end := max(begun, rec.Through); end > 0 && end < have {
+	end := max(rec.From, rec.Through)
+	if end > 0 && end < have {
 		have = end
 	}
 	rec.From = have
-	if err := f.resumeAt(t, have, f.m, rec); err != nil || have == begun {
+	if err := f.resumeAt(t, have, f.m, rec); err != nil || have == end {
 		return have, err
 	}
 	return have, f.putMark(ctx)

@@ -64,6 +64,7 @@ type knowledge struct {
 	plain    bool            // begin right after the log's end: what is before it is gone
 	highest  object.Revision
 	from     object.Revision // where the log was begun
+	resumed  object.Revision // where it ended when it was located
 	term     uint64
 	users    usersLog
 	faults   int  // faulty watches in a row
@@ -214,7 +215,7 @@ func (l *openLog) resumeAt(t object.Timeline, have object.Revision, m *member, r
 		return err
 	}
 	l.known = knowledge{
-		located: true, timeline: t, term: rec.RaftTerm,
+		located: true, timeline: t, term: rec.RaftTerm, resumed: have,
 		check:   fingerprint{Revision: rec.Check, SHA256: rec.CheckSHA256},
 		highest: max(rec.Highest, have), from: rec.From, large: bulky(m.DBSize-l.based, m.rev-have),
 		gaps: l.spooledGaps(t), suspect: l.known.suspect, version: m.Version,
@@ -323,6 +324,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 		return err
 	}
 	l.queue.skipGap(to)
+	l.update(func(s *Status) { s.Received = to })
 	l.expectVerdict()
 	k := &l.known
 	k.check, k.plain, k.faults, k.highest = fingerprint{}, false, 0, max(k.highest, to)

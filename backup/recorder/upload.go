@@ -1,6 +1,7 @@
 package recorder
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ const (
 // uploader stores the log's segments and its mark.
 type uploader struct {
 	*openLog
-	unread int // how often the oldest segment could not be read
+	unread int // how often in a row the oldest segment could not be read
 	// lock is the lease under which the segments up to admitted are stored; nil while there is none.
 	lock     *coord.Lease
 	admitted object.Segment
@@ -36,8 +37,7 @@ type uploader struct {
 func (u *uploader) run(ctx context.Context) {
 	var failures int
 	began := time.Now()
-	marked := began // an earlier mark could precede the comparison that refuses a stray etcd
-	isConfirmed := false
+	marked, isConfirmed := began, false
 	for ctx.Err() == nil {
 		changed := u.queue.change()
 		if s := u.queue.oldest(); s != nil {
@@ -55,7 +55,7 @@ func (u *uploader) run(ctx context.Context) {
 				u.o.Log.Warn("segment not stored", "segment", s.seg.Key, "error", err)
 				u.queue.noteFailure()
 				u.reportFull(u.queue)
-				_ = wait.Sleep(ctx, backoff(failures))
+				_ = wait.Sleep(ctx, backoff(cmp.Or(u.unread, failures)))
 				continue
 			}
 			failures = 0
@@ -92,6 +92,7 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 	case !intact:
 		return u.giveUp(ctx, s, errors.New("its bytes are not those that were written"))
 	}
+	u.unread = 0
 	if err := u.admit(ctx, s.seg); err != nil {
 		return err
 	}
@@ -114,7 +115,6 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 	if err := u.completeFork(ctx, s.seg.Timeline); err != nil {
 		return err
 	}
-	u.unread = 0
 	if path := u.queue.removeOldest(); path != "" {
 		if err := os.Remove(path); err != nil {
 			u.o.Log.Warn("stored segment not removed from the spool", "error", err)
@@ -207,10 +207,10 @@ func (u *uploader) updateStored() {
 // timeline.
 func (u *uploader) mergeMark(ctx context.Context) {
 	u.mu.Lock()
-	// Before it is known whose history was recorded, the mark must not say what its last revision holds.
-	located, rec := u.known.located && !u.known.away, u.currentMark()
+	rec := u.currentMark()
+	isOwn := u.continuesLog(rec)
 	u.mu.Unlock()
-	if !located || !u.isSole(rec.Timeline) && len(u.queue.segmentsOf(rec.Timeline)) > 0 {
+	if !isOwn || !u.isSole(rec.Timeline) && len(u.queue.segmentsOf(rec.Timeline)) > 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, uploadMin)
@@ -232,6 +232,14 @@ func (u *uploader) mergeMark(ctx context.Context) {
 	if u.known.timeline == rec.Timeline {
 		u.known.ended = stored.Ended
 	}
+}
+
+// continuesLog reports whether the cluster has shown that the log is its own: by a change, a gap or a proof
+// that it was idle. Until then it may be a stray etcd with the same ID, whose host and revision in the mark
+// would let it pass for the real one. The caller holds mu.
+func (l *openLog) continuesLog(mark coord.Recorded) bool {
+	k := &l.known
+	return k.located && !k.away && (l.tail.have != k.resumed || len(mark.Gaps) > 0 || !mark.Time.IsZero())
 }
 
 // isSuperseded reports whether the cluster's snapshots have moved on to the next timeline.
