@@ -198,11 +198,16 @@ func (r Resolver) readScript(p *Process, l Launch, name string) (scriptFile, boo
 // mentions are words of which a script has one if it is worth evaluating.
 var mentions = []string{"etcd", "ETCD", "kube", "docker", "podman", "exec"}
 
+// falseMentions removes an exec that runs nothing. The long scripts of apt and e2scrub have no other mention,
+// and would take most of the time of a detection.
+var falseMentions = strings.NewReplacer("execute", "", "exec 3>", "", "exec 3<", "")
+
 // followScript evaluates a shell's text, and follows the programs that it runs.
 func (r Resolver) followScript(p Process, l Launch, text, source string, args []conf.Argument) ([]Process,
 	error,
 ) {
-	if !slices.ContainsFunc(mentions, func(word string) bool { return strings.Contains(text, word) }) {
+	words := falseMentions.Replace(text)
+	if !slices.ContainsFunc(mentions, func(word string) bool { return strings.Contains(words, word) }) {
 		return nil, nil
 	}
 	l.Args = args
