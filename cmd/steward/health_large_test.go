@@ -12,8 +12,8 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// TestHealthOfLargeCluster checks that only --fresh-hash makes large members compute a hash, and that a
-// diverged one is found after a compaction.
+// TestHealthOfLargeCluster checks that neither health nor a dry run makes large members compute a hash, as
+// --fresh-hash does, and that a diverged one is found after a compaction.
 func TestHealthOfLargeCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
@@ -40,10 +40,13 @@ func TestHealthOfLargeCluster(t *testing.T) {
 		return code
 	}
 	says("health", "data not compared", "never compacted", "steward health --fresh-hash")
+	add := "member add new http://" + lab.FreeAddr(t) + " --dry-run --no-encryption --store " + t.TempDir()
+	says(add, "not checked: whether all members hold the same data")
 	_, err = c.Client(t).Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
 	if err != nil {
 		t.Fatal(err)
 	}
+	says(add, "refused", "the same data")
 	code := says("health", "[divergence]", "Data of 3 members compared as of a compaction")
 	if n := c.ComputedHashes(t); n != 0 || code != fail.Wanting {
 		t.Errorf("%d hashes computed, exit code %d", n, code)

@@ -235,8 +235,7 @@ func (m *Change) Survey(ctx context.Context, op host.Operation, o Options,
 			access.Others = wider.Others
 		}
 	}
-	v, err := probe.Settled(ctx, access,
-		probe.Options{Hash: true, HashTimeout: plans.HashTimeout, Metrics: op == host.Replace})
+	v, err := probe.Settled(ctx, access, plans.Comparison(s, op == host.Replace))
 	if err != nil {
 		return membership.Origin{}, err
 	}

@@ -4,18 +4,21 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"etcd-steward/backup/planstore"
 	"etcd-steward/cmd/internal/session"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
-// HashTimeout bounds the comparison of the members' data before a plan is made.
-const HashTimeout = 30 * time.Second
+// Comparison returns how the members' data are compared before a plan is made. A dry run must not stall the
+// writes of a large cluster, so it makes do with the hashes of the last compaction.
+func Comparison(s *session.Session, withMetrics bool) probe.Options {
+	return probe.Options{Hash: true, Harmless: s.Flags.DryRun, Metrics: withMetrics}
+}
 
 // Propose shows a new plan, asks, opens it, and calls proceed with its runner. With --dry-run, the plan is
 // the answer instead. checked is the party whose machine the caller has checked; "" if none.

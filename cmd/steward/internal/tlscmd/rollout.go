@@ -18,7 +18,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
@@ -241,8 +240,7 @@ func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Call,
 	if _, err := o.planOptions(s, nil); err != nil { // before any request
 		return nil, "", err
 	}
-	v, err := site.Survey(ctx, o.unverified,
-		probe.Options{Hash: true, HashTimeout: plans.HashTimeout, Metrics: true})
+	v, err := site.Survey(ctx, o.unverified, plans.Comparison(s.Session, true))
 	if err != nil {
 		return nil, "", err
 	}
