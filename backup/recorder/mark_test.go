@@ -57,7 +57,8 @@ func TestNoMarkBeforeComparison(t *testing.T) {
 				t.Fatal(err)
 			}
 			(&uploader{openLog: &next.openLog}).mergeMark(ctx)
-			if got, _, err := r.repo.Marks().Recorded(ctx, line); err != nil || !reflect.DeepEqual(got, want) {
+			got, _, err := r.repo.Marks().Recorded(ctx, line)
+			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("the mark is %+v (%v), want %+v", got, err, want)
 			}
 		})

@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/integration/lab"
@@ -46,15 +48,39 @@ func TestHealthOfLargeCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	says(add, "refused", "the same data")
 	code := says("health", "[divergence]", "Data of 3 members compared as of a compaction")
 	if n := c.ComputedHashes(t); n != 0 || code != fail.Wanting {
 		t.Errorf("%d hashes computed, exit code %d", n, code)
 	}
+	says(add, "refused", "the same data")
+	before := c.ComputedHashes(t)
 	// The newest revision is that of the compaction, whose kept hash must not pass for a fresh one.
 	says("health --fresh-hash -o json", `"divergence"`, `"fresh": true`)
-	if n := c.ComputedHashes(t); n < 3 {
+	if n := c.ComputedHashes(t) - before; n < 3 {
 		t.Errorf("%d hashes computed with --fresh-hash", n)
+	}
+}
+
+// TestDryRunOfRepair: only new hashes show that the removal of a member is the repair, as the alarm blames
+// another one.
+func TestDryRunOfRepair(t *testing.T) {
+	lab.SkipShort(t)
+	c := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
+	c.FillLarge(t)
+	if _, err := c.Client(t).Put(t.Context(), "key", "the original"); err != nil {
+		t.Fatal(err)
+	}
+	diverged := (c.Leader(t) + 1) % 3
+	c.Diverge(t, diverged, "the original")
+	f := &follower{Cluster: c, t: t}
+	f.raise(f.idOf(c.Leader(t)), pb.AlarmType_CORRUPT)
+	var out strings.Builder
+	code := run([]string{
+		"steward", "member", "remove", fmt.Sprint("m", diverged), "--dry-run", "--force", "it differs",
+		"--no-encryption", "--store", t.TempDir(), "--endpoints", c.Endpoint(0),
+	}, strings.NewReader(""), &out, &out)
+	if code != 0 {
+		t.Errorf("exit code %d: %s", code, &out)
 	}
 }
 

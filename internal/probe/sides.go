@@ -308,7 +308,7 @@ func AddQuickHashes(ctx context.Context, access Access, v *View) {
 func addHashes(ctx context.Context, access Access, v *View, keptAbove int64) {
 	c := SidesOf(v)
 	o := Options{GivenOnly: true, Hash: true, Harmless: true, HashTimeout: hashWithin}
-	suspect := len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
+	suspect := c.MayDiffer()
 	access.Endpoints = nil
 	for _, a := range c.answers {
 		if a.Quorum { // any other would be waited for again
@@ -323,6 +323,11 @@ func addHashes(ctx context.Context, access Access, v *View, keptAbove int64) {
 	if err == nil {
 		CopyHashes(v, hashed)
 	}
+}
+
+// MayDiffer reports whether the members have shown a difference, or etcd has raised an alarm about one.
+func (c Grouping) MayDiffer() bool {
+	return len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
 }
 
 func isAlarmed(a *Answer) bool {

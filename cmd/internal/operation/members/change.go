@@ -235,7 +235,9 @@ func (m *Change) Survey(ctx context.Context, op host.Operation, o Options,
 			access.Others = wider.Others
 		}
 	}
-	v, err := probe.Settled(ctx, access, plans.Comparison(s, op == host.Replace))
+	v, err := plans.Compare(s, op == host.Replace, func(asked probe.Options) (*probe.View, error) {
+		return probe.Settled(ctx, access, asked)
+	})
 	if err != nil {
 		return membership.Origin{}, err
 	}

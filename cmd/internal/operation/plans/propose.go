@@ -14,10 +14,16 @@ import (
 	"etcd-steward/membership"
 )
 
-// Comparison returns how the members' data are compared before a plan is made. A dry run must not stall the
-// writes of a large cluster, so it makes do with the hashes of the last compaction.
-func Comparison(s *session.Session, withMetrics bool) probe.Options {
-	return probe.Options{Hash: true, Harmless: s.Flags.DryRun, Metrics: withMetrics}
+// Compare surveys the members with their hashes, before a plan is made. A dry run must not stall the writes
+// of a large cluster, so it makes do with the hashes of the last compaction, unless the members may differ:
+// then it takes new ones to tell which member is wrong.
+func Compare(s *session.Session, withMetrics bool, survey func(probe.Options) (*probe.View, error),
+) (*probe.View, error) {
+	v, err := survey(probe.Options{Hash: true, Harmless: s.Flags.DryRun, Metrics: withMetrics})
+	if err != nil || !v.Kept || !probe.SidesOf(v).MayDiffer() {
+		return v, err
+	}
+	return survey(probe.Options{Hash: true, Metrics: withMetrics})
 }
 
 // Propose shows a new plan, asks, opens it, and calls proceed with its runner. With --dry-run, the plan is

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
@@ -240,7 +241,9 @@ func (o *rolloutOptions) draftRollout(ctx context.Context, s *command.Call,
 	if _, err := o.planOptions(s, nil); err != nil { // before any request
 		return nil, "", err
 	}
-	v, err := site.Survey(ctx, o.unverified, plans.Comparison(s.Session, true))
+	v, err := plans.Compare(s.Session, true, func(asked probe.Options) (*probe.View, error) {
+		return site.Survey(ctx, o.unverified, asked)
+	})
 	if err != nil {
 		return nil, "", err
 	}
