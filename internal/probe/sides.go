@@ -326,8 +326,8 @@ func addHashes(ctx context.Context, access Access, v *View, keptAbove int64) {
 }
 
 // MayDiffer reports whether the members have shown a difference, or etcd has raised an alarm about one.
-func (c Grouping) MayDiffer() bool {
-	return len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
+func (g Grouping) MayDiffer() bool {
+	return len(g.Differences) > 0 || slices.ContainsFunc(g.answers, isAlarmed)
 }
 
 func isAlarmed(a *Answer) bool {
