@@ -48,7 +48,25 @@ func TestLikeTheRealOne(t *testing.T) {
 			k.Unsynced = true
 			k.Restart(t, m)
 			playMoves(t, m, unsyncedMoves, machines.ManifestCheck+time.Second)
+			if k.Real {
+				wantGroupsGone(t, m)
+			}
 		})
+	}
+}
+
+// wantGroupsGone cuts the power. No container's control group may outlast that, as on a real machine.
+func wantGroupsGone(t *testing.T, m *machines.Machine) {
+	t.Helper()
+	const list = `find /sys/fs/cgroup -type d -path '*/kubepods/*/pod*/*' 2>/dev/null || true`
+	before := strings.Fields(m.Script(t, list))
+	m.PowerCut(t)
+	m.Boot(t)
+	left := slices.DeleteFunc(strings.Fields(m.Script(t, list)), func(g string) bool {
+		return !slices.Contains(before, g)
+	})
+	if len(before) == 0 || len(left) > 0 {
+		t.Errorf("%d of %d control groups are left", len(left), len(before))
 	}
 }
 

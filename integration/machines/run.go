@@ -78,7 +78,6 @@ func (m *Machine) spawn(after *run) (*run, error) {
 		_ = r.cmd.Wait()
 		_ = conn.Close()
 		if r.cmd.ProcessState.ExitCode() == rebooted {
-			_ = removeCgroups(m.link())
 			close(r.done)
 			_, _ = m.spawn(r) // a machine that cannot be started again is one that is off
 			return
@@ -90,6 +89,11 @@ func (m *Machine) spawn(after *run) (*run, error) {
 
 // bootArgs makes the machine's control groups, and returns the arguments of a shell that boots it in them.
 func (m *Machine) bootArgs() ([]string, error) {
+	// No group outlasts a real boot. Each one of a dead container would delay every start of a kubelet by 6 s.
+	err := errors.Join(removeCgroups(m.link()), removeControllerGroups(filepath.Dir(m.Root), m.link()))
+	if err != nil {
+		return nil, err
+	}
 	groups, err := makeCgroups(m.link())
 	if err != nil {
 		return nil, err
