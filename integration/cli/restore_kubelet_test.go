@@ -67,7 +67,8 @@ func TestRealKubelet(t *testing.T) {
 	r := f.run(0, m.Machine, restoreAlone...)
 	findAdvice(t, r, "warning: m1: line 2 of /etc/cron.d/etcd can start etcd")
 	if strings.Count(r.Stderr, "static pods stay stopped") != 1 || strings.Contains(r.Stderr, "has not started etcd") {
-		t.Error("want one watch of the pods, and a kubelet that then starts etcd at once")
+		t.Errorf("want one watch of the pods, and a kubelet that then starts etcd at once; got %q",
+			regexp.MustCompile(`.*(stay stopped|has not started).*`).FindAllString(r.Stderr, -1))
 	}
 	f.c.WaitAPIServer(t, m)
 	awaitProcesses(t, m.Machine, "^etcd ", 1)

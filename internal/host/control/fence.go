@@ -21,6 +21,9 @@ import (
 const (
 	// kubeletActs is how long a kubelet has to react to a moved manifest. It takes a second or two.
 	kubeletActs = 10 * time.Second
+	// kubeletStarts is how long a new kubelet may take before it starts any pod. For each dead container whose
+	// control group is left, it asks the runtime for 6 seconds.
+	kubeletStarts = 30 * time.Second
 	// podGrace is the time between SIGTERM and SIGKILL. It is the kubelet's default.
 	podGrace = 30 * time.Second
 	// settling is how long a prompt kubelet takes to act on the files that it has read.
@@ -250,6 +253,8 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 	limit := max(kubeletActs, c.kubeletWindow())
 	if len(c.stuckAPIServers(nil)) > 0 { // the kubelet may be waiting for one
 		limit = settling
+	} else if st, err := c.Services.State(ctx, kubelet.Unit); err == nil { // a new one would only begin again
+		limit = max(limit, time.Until(st.Started.Add(kubeletStarts)).Round(time.Second))
 	}
 	began := time.Now()
 	runs, err := pollFor(ctx, limit, func() (bool, error) {

@@ -120,6 +120,28 @@ func TestFenceWatches(t *testing.T) {
 	}
 }
 
+// TestWakeKubelet: a kubelet that may still be starting is not restarted, since it would only begin again.
+func TestWakeKubelet(t *testing.T) {
+	for age, want := range map[time.Duration]time.Duration{
+		time.Hour: 10 * time.Second, 25 * time.Second: 10 * time.Second, 4 * time.Second: 26 * time.Second,
+	} {
+		root := t.TempDir()
+		fixture.Put(t, root, "proc/self/.keep", "")
+		fixture.Put(t, root, "/etc/kubernetes/manifests/etcd.yaml",
+			"metadata: {name: etcd}\nspec: {containers: [{command: [etcd]}]}\n")
+		m := host.Detect(root)
+		m.Kubelet, m.ManifestCheck = &host.Workload{Kind: host.Unit, Unit: "kubelet.service"}, time.Second
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			systemd := &restartLog{said: said{is: UnitState{PID: 7, Started: began.Add(-age)}}, manifests: root}
+			err := (&Control{Machine: m, Services: systemd}).WakeKubelet(t.Context(), t.Logf, &m.Etcds[0])
+			if took := time.Since(began).Round(time.Second); err != nil || len(systemd.found) != 1 || took != want {
+				t.Errorf("age %v: %v, %d restarts after %v, want one after %v", age, err, len(systemd.found), took, want)
+			}
+		})
+	}
+}
+
 // TestLacksEtcd: an API server that may be using another etcd is never ended.
 func TestLacksEtcd(t *testing.T) {
 	for servers, want := range map[string]bool{
