@@ -89,7 +89,7 @@ func (m *Machine) spawn(after *run) (*run, error) {
 
 // bootArgs makes the machine's control groups, and returns the arguments of a shell that boots it in them.
 func (m *Machine) bootArgs() ([]string, error) {
-	// No group outlasts a real boot. Each one of a dead container would delay every start of a kubelet by 6 s.
+	// No group outlasts a real boot. Each one of a dead container would delay each kubelet's start by 6 s.
 	err := errors.Join(removeCgroups(m.link()), removeControllerGroups(filepath.Dir(m.Root), m.link()))
 	if err != nil {
 		return nil, err

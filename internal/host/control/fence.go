@@ -21,8 +21,8 @@ import (
 const (
 	// kubeletActs is how long a kubelet has to react to a moved manifest. It takes a second or two.
 	kubeletActs = 10 * time.Second
-	// kubeletStarts is how long a new kubelet may take before it starts any pod. For each dead container whose
-	// control group is left, it asks the runtime for 6 seconds.
+	// kubeletStarts is how long a new kubelet may take before it starts any pod. For each dead container
+	// whose control group is left, it asks the runtime for 6 seconds.
 	kubeletStarts = 30 * time.Second
 	// podGrace is the time between SIGTERM and SIGKILL. It is the kubelet's default.
 	podGrace = 30 * time.Second

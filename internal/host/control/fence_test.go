@@ -133,10 +133,12 @@ func TestWakeKubelet(t *testing.T) {
 		m.Kubelet, m.ManifestCheck = &host.Workload{Kind: host.Unit, Unit: "kubelet.service"}, time.Second
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			systemd := &restartLog{said: said{is: UnitState{PID: 7, Started: began.Add(-age)}}, manifests: root}
+			kubelet := UnitState{PID: 7, Started: began.Add(-age)}
+			systemd := &restartLog{said: said{is: kubelet}, manifests: root}
 			err := (&Control{Machine: m, Services: systemd}).WakeKubelet(t.Context(), t.Logf, &m.Etcds[0])
-			if took := time.Since(began).Round(time.Second); err != nil || len(systemd.found) != 1 || took != want {
-				t.Errorf("age %v: %v, %d restarts after %v, want one after %v", age, err, len(systemd.found), took, want)
+			took, restarts := time.Since(began).Round(time.Second), len(systemd.found)
+			if err != nil || restarts != 1 || took != want {
+				t.Errorf("age %v: %v, %d restarts after %v, want one after %v", age, err, restarts, took, want)
 			}
 		})
 	}
