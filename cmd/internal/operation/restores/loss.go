@@ -98,6 +98,8 @@ func (l *Loss) Print(page *term.Page) {
 	}
 	if l.hasSuccessor {
 		page.Line("Every write since the last restore or break is lost too, and not counted here.")
+	} else {
+		page.Line("Writes that have not reached the store are lost too, and not counted here.")
 	}
 	page.Line("In full: %s", l.Command)
 }
