@@ -93,7 +93,9 @@ func (l *look) gather(ctx context.Context) (err error) {
 		return err
 	}
 	store := l.readStore(ctx)
-	l.findStart(ctx)
+	if l.findStart(ctx); ctx.Err() != nil { // without systemd's answer, a running etcd seems to be down
+		return context.Cause(ctx)
+	}
 	data := l.readDisk(ctx, l.start.PID > 0)
 	store.Redate(ctx, l.machine.Path(data.Dir), &data)
 	founding := l.findDoubt(ctx, store.History)

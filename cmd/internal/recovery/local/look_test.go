@@ -1,12 +1,15 @@
 package local
 
 import (
+	"context"
+	"errors"
 	"os"
 	"slices"
 	"testing"
 
 	"etcd-steward/cmd/internal/config"
 	"etcd-steward/cmd/internal/session"
+	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 )
 
@@ -26,5 +29,22 @@ func TestSecretsLastOneRequest(t *testing.T) {
 	}
 	if later := forge.Must(m.Session()); forge.Must(later.Access()).Username != "" || later.Sources.Keys.ID != "" {
 		t.Error("a later request has the secrets")
+	}
+}
+
+// TestInterruptedLookReadsNoDisk: after Ctrl-C, systemd's answer is missing, and a running etcd would pass
+// for one that is down.
+func TestInterruptedLookReadsNoDisk(t *testing.T) {
+	root, state := t.TempDir(), t.TempDir()
+	fixture.Put(t, root, "/etc/systemd/system/etcd.service",
+		"[Service]\nExecStart=/usr/bin/etcd --data-dir /data\n")
+	fixture.Put(t, root, "/data/member/snap/db", "in use")
+	s := forge.Must(session.New(session.Env{Sources: config.Options{Root: root}}).Afresh())
+	s.Flags.StateDir = state
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := (&look{Session: s, quiet: s.Silent(), machine: s.Machine()}).gather(ctx)
+	if left, _ := os.ReadDir(state); !errors.Is(err, context.Canceled) || len(left) > 0 {
+		t.Errorf("got %v, and the files %v", err, left)
 	}
 }

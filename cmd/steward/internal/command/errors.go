@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,9 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 		_, _ = fmt.Fprintln(w, term.Fit(w, line, commands...))
 	}
 	if interrupted && !session.IsAnswer(err) {
+		if fail.ExitCode(err) == fail.Unsafe { // checks that were cut short find faults that do not exist
+			err = context.Canceled
+		}
 		say("steward: interrupted" + interruption.ReplaceAllString(": "+sentence(err), ""))
 		return fail.Interrupted
 	}

@@ -30,6 +30,15 @@ func TestExplainInterruption(t *testing.T) {
 	}
 }
 
+// TestInterruptionRefusesNothing: checks that were cut short are no evidence.
+func TestInterruptionRefusesNothing(t *testing.T) {
+	var got strings.Builder
+	code := explain(&got, fail.Refused(errors.New("the disk is slow"), "replace it"), true)
+	if code != fail.Interrupted || got.String() != "steward: interrupted\n" {
+		t.Errorf("exit code %d and %q", code, &got)
+	}
+}
+
 // signalCause returns Go's words for a real signal. SIGINT would end the other tests' contexts too.
 func signalCause(t *testing.T) error {
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGHUP)
