@@ -53,3 +53,24 @@ func TestStepOpensItsStore(t *testing.T) {
 		t.Errorf("got %v for %q, and the caller has %q", err, step.ClusterName(), s.ClusterName())
 	}
 }
+
+// A step's dry run warns only if no real step follows, which would repeat the warning.
+func TestDryStepWarns(t *testing.T) {
+	t.Parallel()
+	for isDryRun, want := range map[bool]string{true: "warning: two voters are left\n", false: ""} {
+		var stderr strings.Builder
+		s := New(Env{Stderr: &stderr, Sources: config.Options{Root: t.TempDir()}})
+		s.Operation, s.Flags = Operation{IsBare: true, HasPlan: true}, &Flags{}
+		s.Manner.IsDryRun = isDryRun
+		err := s.Run(t.Context(), func(ctx context.Context) error {
+			step := s.Step(Operation{IsBare: true}, s.Shared())
+			step.Stdout, step.Flags.DryRun = io.Discard, true
+			return step.Run(ctx, func(context.Context) error {
+				return step.Answer(nil, func(p *term.Page) { p.Warn("two voters are left") })
+			})
+		})
+		if err != nil || stderr.String() != want {
+			t.Errorf("dry run: %v, error %v, screen:\n%s", isDryRun, err, &stderr)
+		}
+	}
+}

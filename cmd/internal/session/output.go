@@ -271,7 +271,7 @@ func (s *Session) collectWarnings(page func(*term.Page)) {
 // noteUnshown prints the warnings that only a skipped page has had.
 func (s *Session) noteUnshown() {
 	for _, text := range s.warnings.list(false) {
-		if !s.Flags.DryRun || !s.isStep { // else the real step will show the real plan
+		if !s.Flags.DryRun || !s.isStep || s.Manner.IsDryRun { // else the real step will show the real plan
 			s.Warn("%s", text)
 		}
 	}

@@ -138,6 +138,8 @@ type Manner struct {
 	// IsTogether says that the other masters' parts are resumed at the same time. An earlier failure of
 	// theirs is then no reason to stop.
 	IsTogether bool
+	// IsDryRun says that the person has typed a dry run, so no real step follows that of a step.
+	IsDryRun bool
 }
 
 // New returns a session without flags. [Session.Set] overrides the configuration, and

@@ -62,7 +62,10 @@ func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
 
 func (r *run) manner() session.Manner {
 	isWatched := len(r.options.hosts) > 0 || r.Interactive() // a log gets every step
-	return session.Manner{IsBrief: isWatched && !r.IsWide() && !r.JSON(), IsTogether: len(r.masters) > 1}
+	return session.Manner{
+		IsBrief: isWatched && !r.IsWide() && !r.JSON(), IsTogether: len(r.masters) > 1,
+		IsDryRun: r.Flags.DryRun,
+	}
 }
 
 // connect finds the masters. One that ssh cannot reach is like any other that does not answer.
