@@ -274,9 +274,9 @@ func uncompared(members []GateMember) (all []GateMember) {
 
 // Unchecked returns, as warnings, what the rules could not check although the members answer. It refuses
 // nothing: a dead member must be replaceable in a cluster that is too large to compare.
-func (c GateCluster) Unchecked(hashed bool) []string {
+func (c GateCluster) Unchecked(v *probe.View) []string {
 	voters := c.voters(true)
-	if !hashed || len(voters) < 2 {
+	if !v.Hashed || len(voters) < 2 {
 		return nil
 	}
 	var names []string
@@ -286,6 +286,9 @@ func (c GateCluster) Unchecked(hashed bool) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{"not checked: whether all members hold the same data (no comparable hash of " +
-		strings.Join(names, ", ") + ")"}
+	why := "no comparable hash of " + strings.Join(names, ", ")
+	if v.Kept { // only a dry run makes do with those
+		why = "large ones are compared just before the change"
+	}
+	return []string{"not checked: whether all members hold the same data (" + why + ")"}
 }

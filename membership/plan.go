@@ -78,7 +78,7 @@ func (o Origin) Healthy() (*Cluster, []string, error) {
 		gates[i].Force = gates[i].Force && gates[i].Fix != FixSettleLearner
 	}
 	warnings, err := PassGates(gates, o.Force, func(g Gate) hint.Text { return o.hint(c, g) })
-	return c, append(warnings, c.Gates(0).Unchecked(o.View.Hashed)...), err
+	return c, append(warnings, c.Gates(0).Unchecked(o.View)...), err
 }
 
 // The steps that several kinds of plans have.
@@ -114,7 +114,11 @@ func (d *draft) moveLeader(from Spec) {
 
 // remove ends with the member gone from every member's list. before are the steps that it must wait for.
 func (d *draft) remove(m Member, final bool) {
-	d.step(plan.Step{Action: ActionRemoveMember, Party: Operator, Text: "remove " + m.String(), Final: final},
+	text := "remove " + m.String()
+	if !final {
+		text += ", which no rollback undoes"
+	}
+	d.step(plan.Step{Action: ActionRemoveMember, Party: Operator, Text: text, Final: final},
 		quorum.Step{Kind: quorum.Remove, ID: uint64(m.ID)})
 	d.step(plan.Step{
 		Action: ActionWaitGone, Party: Operator, Text: "wait until it is on no member's list",
@@ -147,7 +151,7 @@ func (o Origin) draft(c *Cluster, kind, title string, s scope, more ...Gate) (*d
 	if err != nil {
 		return nil, err
 	}
-	warnings = append(warnings, c.Gates(s.leaves).Unchecked(o.View.Hashed)...)
+	warnings = append(warnings, c.Gates(s.leaves).Unchecked(o.View)...)
 	return &draft{
 		origin: o, cluster: c, basis: basisOf(c),
 		plan: plan.Plan{

@@ -43,7 +43,7 @@ func TestHealthOfLargeCluster(t *testing.T) {
 	}
 	says("health", "data not compared", "never compacted", "steward health --fresh-hash")
 	add := "member add new http://" + lab.FreeAddr(t) + " --dry-run --no-encryption --store " + t.TempDir()
-	says(add, "not checked: whether all members hold the same data")
+	says(add, "not checked: whether all members hold the same data (large ones are compared just before")
 	_, err = c.Client(t).Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
 	if err != nil {
 		t.Fatal(err)
